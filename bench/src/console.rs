@@ -136,12 +136,17 @@ fn measure_at_a_distance(product: Product) -> Result<()> {
             median((0..3).map(time).collect::<Result<Vec<_>>>()?.into_iter())
         );
     }
+    let console = start()?;
+    get(&console, "/ui/overview")?;
+    let started_at = Instant::now();
+    ensure!(console.send("GET /ui/overview", &[], "")?.0 == 200, "the overview failed");
+    println!("the overview's findings: {:.2} s later", started_at.elapsed().as_secs_f64());
     measure_paging(&cluster, &start()?)?;
     measure_stalled_streams(&cluster, &start()?)
 }
 
 fn get(console: &Console, target: &str) -> Result<String> {
-    let (status, body) = console.send(&format!("GET {target}"), &[], "")?;
+    let (status, body) = console.send(&format!("GET {target}"), &["Accept: text/html,*/*"], "")?;
     ensure!(status == 200, "{target}: {status} {body:.500}");
     Ok(body)
 }

@@ -81,4 +81,5 @@ enableActions();
 enableRecords();
 const search = document.querySelector("[data-search] input");
 if (search instanceof HTMLInputElement) enableSearch(search);
-if (document.querySelector('[data-live=""], [data-retry]')) setTimeout(keepCurrent, REFRESH_MS);
+if (document.querySelector("[data-pending]")) setTimeout(keepCurrent);
+else if (document.querySelector('[data-live=""], [data-retry]')) setTimeout(keepCurrent, REFRESH_MS);

@@ -52,6 +52,11 @@ impl Problem {
         self.status == StatusCode::SERVICE_UNAVAILABLE
     }
 
+    /// Whether the user lacks a right, or the cluster a feature. Trying again would not help.
+    pub(crate) fn is_withheld(&self) -> bool {
+        matches!(self.status, StatusCode::FORBIDDEN | StatusCode::NOT_IMPLEMENTED)
+    }
+
     /// The body of an error in the HTTP API.
     pub(crate) fn to_json(&self) -> serde_json::Value {
         serde_json::json!({ "error_code": self.status.as_u16(), "message": self.message, "hint": self.hint })

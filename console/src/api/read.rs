@@ -94,7 +94,7 @@ fn insert(object: &mut Value, name: &str, data: Option<&[u8]>) {
 }
 
 /// Offsets and timestamps are strings, and values are text, because JavaScript would round numbers.
-pub(crate) fn record_json(Found { record, schemas }: &Found) -> Value {
+pub(crate) fn record_json(Found { record, schemas, .. }: &Found) -> Value {
     let header = |(name, value): &(bytes::Bytes, Option<bytes::Bytes>)| {
         let mut header = json!({});
         insert(&mut header, "key", Some(name));

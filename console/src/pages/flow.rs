@@ -15,7 +15,7 @@ use super::widgets::{
 use super::{Page, groups, mirrors, queues};
 use crate::context::Context;
 use crate::http::{local, url};
-use crate::problem::Result;
+use crate::problem::{Problem, Result};
 
 const GROUPS_PER_TOPIC: usize = 4;
 /// A group counts as behind only once it had time to commit.
@@ -24,6 +24,9 @@ const BEHIND_SECONDS: f64 = 30.0;
 
 /// The offsets of each group in one topic.
 type Readers<'a> = BTreeMap<&'a str, Vec<&'a OffsetFacts>>;
+
+/// What the page leaves out, and why.
+type Missing = BTreeMap<&'static str, Problem>;
 
 struct Flow<'a> {
     facts: &'a Facts,
@@ -44,10 +47,8 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
             readers.entry(&offset.topic).or_default().entry(id).or_default().push(offset);
         }
     }
-    let queues = facts.groups.iter().filter(|(_, it)| it.kind == "share");
-    let dead_letters =
-        queues.map(async |(id, _)| Some((id.as_str(), queues::dead_letter_topic(ctx, id).await?)));
-    let dead_letters: BTreeMap<_, _> = join_all(dead_letters).await.into_iter().flatten().collect();
+    let mut missing = Missing::new();
+    let dead_letters = dead_letter_topics(ctx, facts, &mut missing).await;
     let mut topics = rows::topics(facts);
     topics.retain(|it| {
         let groups = readers.get(&*it.name);
@@ -57,14 +58,20 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     });
     topics.sort_by_key(|it| Reverse((it.lag, readers.contains_key(&*it.name))));
     let connectors = connectors::find(ctx, facts).await;
-    // Most users may not see mirrors.
-    let mirrors = mirrors::describe(ctx).await.unwrap_or_default();
+    let mirrors = mirrors::describe(ctx).await.unwrap_or_else(|problem| {
+        missing.insert("Mirrors", problem);
+        Vec::new()
+    });
     let flow = Flow { facts, mirrors, connectors: &connectors.found, readers, dead_letters };
     let (shown, links) = paginate(ctx, &topics);
     let content = html! {
         (search(ctx, "Filter by topic or group"))
         div.card id="flow" data-live {
             (missing_groups(facts)) (connectors.notices())
+            @for (what, problem) in &missing {
+                @if problem.is_withheld() { p.muted { (what) " that you may not see are left out." } }
+                @else { p.notice.warn { (what) " could not be read: " (problem.message) } }
+            }
             @if shown.is_empty() { (empty("Nothing to draw", "Topics appear here with the groups that read them.")) }
             @else { p.muted { "Topics with what feeds and reads them, the worst lag first." } }
             @for topic in shown {
@@ -81,6 +88,24 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
         }
     };
     Ok(Page::new("flow", "Flow", content))
+}
+
+/// Returns each queue's dead-letter topic.
+async fn dead_letter_topics<'a>(
+    ctx: &Context,
+    facts: &'a Facts,
+    missing: &mut Missing,
+) -> BTreeMap<&'a str, String> {
+    let queues = facts.groups.iter().filter(|(_, it)| it.kind == "share");
+    let requests = queues.map(async |(id, _)| (id, queues::dead_letter_topic(ctx, id).await));
+    let mut topics = BTreeMap::new();
+    for (id, result) in join_all(requests).await {
+        match result {
+            Ok(topic) => topics.extend(topic.map(|topic| (id.as_str(), topic))),
+            Err(problem) => _ = missing.insert("Dead-letter topics", problem),
+        }
+    }
+    topics
 }
 
 fn node(link: &str, name: &str, detail: &str, is_behind: bool) -> Markup {

@@ -7,7 +7,7 @@ use crds::Resource;
 use maud::{Markup, html};
 
 use super::widgets::{
-    UNKNOWN, action_button, age, badge, count, empty, stat, table, topic_link, with_code,
+    action_button, age, badge, count_or_unknown, empty, stat, table, topic_link, with_code,
 };
 use super::{Outcome, Page, declared};
 use crate::context::Context;
@@ -48,18 +48,21 @@ fn show(ctx: &Context, mirror: &DescribedMirror) -> Markup {
         (MirrorState::parse(&mirror.state), |value: i64| Some(value).filter(|it| *it >= 0));
     let mut topics: Vec<_> = (mirror.topics.iter())
         .map(|topic| {
-            let measured = topic.partitions.iter().filter(|it| it.end_offset >= 0);
-            (measured.map(|it| (it.source_end_offset - it.end_offset).max(0)).sum::<i64>(), topic)
+            let lags = topic
+                .partitions
+                .iter()
+                .map(|it| Some((known(it.source_end_offset)? - known(it.end_offset)?).max(0)));
+            (lags.sum::<Option<i64>>(), topic)
         })
         .collect();
-    topics.sort_by_key(|(lag, _)| -lag);
+    topics.sort_by_key(|(lag, _)| -lag.unwrap_or(i64::MAX));
     let rows = html! {
         @for (lag, topic) in topics.iter().take(TOPICS_SHOWN) {
             tr {
                 td { (topic_link(&topic.name)) }
                 td.number { (topic.partitions.len()) }
                 td.number { (topic.partitions.iter().filter(|it| it.stop_reason.is_some()).count()) }
-                td.number { (count(*lag)) }
+                td.number { (count_or_unknown(*lag)) }
             }
         }
     };
@@ -85,7 +88,7 @@ fn show(ctx: &Context, mirror: &DescribedMirror) -> Markup {
             @if let Some(notice) = declared::notice(ctx, |it| matches!(it, Resource::Mirror(it) if it.status.as_ref().is_some_and(|it| it.name.as_deref() == Some(&*mirror.name)))) { (notice) }
             dl.stats {
                 (stat("Source", html! { small { (spec_of(mirror).and_then(|it| it.bootstrap.into_iter().next()).unwrap_or_default()) } }))
-                (stat("Lag", known(mirror.lag_records).map_or(UNKNOWN.to_owned(), count)))
+                (stat("Lag", count_or_unknown(known(mirror.lag_records))))
                 (stat("Behind", age(known(mirror.lag_ms))))
                 (stat("Groups", mirror.group_count))
             }

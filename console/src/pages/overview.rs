@@ -1,7 +1,7 @@
 //! The cluster's health, traffic, brokers and quorum.
 
 use diagnostics::facts::{Facts, rows};
-use diagnostics::findings::{Urgency, findings};
+use diagnostics::findings::{Finding, Urgency, findings};
 use diagnostics::text::{bytes, pluralize};
 use maud::{Markup, html};
 
@@ -11,14 +11,15 @@ use super::widgets::{UNKNOWN, badge, card, count, rate, size, stat, table, with_
 use crate::context::Context;
 use crate::problem::Result;
 
+/// Further findings of one kind are folded.
+const ALIKE_SHOWN: usize = 2;
+
 pub(crate) async fn page(ctx: &Context) -> Result<Page> {
-    let (samples, admin) = (&ctx.session.samples, ctx.admin());
-    let mut facts = Facts::clone(&*samples.current(admin).await?);
-    let mut diagnosis = Facts::clone(&*samples.diagnosis(admin).await?);
-    // The brokers never see these, so their ACLs cannot be applied one by one.
-    if admin.may_describe_cluster().await.unwrap_or(false) {
-        diagnosis.resources = ctx.console.environment.resources().iter().map(Into::into).collect();
-    }
+    let samples = &ctx.session.samples;
+    let mut facts = Facts::clone(&*samples.current(ctx.admin()).await?);
+    // The checks take dozens of round trips. A browser gets the rest first, and then asks again.
+    let is_navigation = ctx.request.header("accept").is_some_and(|it| it.starts_with("text/html"));
+    let diagnosis = if is_navigation { Facts::default() } else { diagnose(ctx).await? };
     // A broker that is down is not in the metadata, but its replicas are.
     let replicas = facts.partitions().flat_map(|(.., it)| it.replicas.iter().copied());
     for id in
@@ -37,7 +38,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
         .reduce(i64::saturating_add);
     let content = html! {
         div.stack id="overview" data-live {
-            (health(&diagnosis))
+            @if is_navigation { section.card.health data-pending { h2 { "Checking the cluster…" } } } @else { (health(&diagnosis)) }
             (super::widgets::missing_groups(&facts))
             dl.stats {
                 (stat("Brokers up", format!("{} of {}", facts.brokers.values().filter(|it| it.is_up).count(), facts.brokers.len())))
@@ -57,6 +58,19 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
         .with_actions(html! { span.muted { "Cluster " code { (facts.cluster_id) } } }))
 }
 
+async fn diagnose(ctx: &Context) -> Result<Facts> {
+    let mut facts = Facts::clone(&*ctx.session.samples.diagnosis(ctx.admin()).await?);
+    // The brokers never see the resources, so their ACLs cannot be applied one by one.
+    match ctx.admin().may_describe_cluster().await {
+        Ok(true) => {
+            facts.resources = ctx.console.environment.resources().iter().map(Into::into).collect()
+        }
+        Ok(false) => {}
+        Err(error) => facts.record_unknown("the resources", &error),
+    }
+    Ok(facts)
+}
+
 fn health(facts: &Facts) -> Markup {
     // Every page says so.
     let found: Vec<_> = findings(facts).into_iter().filter(|it| !it.is_note()).collect();
@@ -68,10 +82,14 @@ fn health(facts: &Facts) -> Markup {
     html! {
         section class={ "card health " (tone) } {
             h2 { (summary) }
-            @for finding in &found {
-                div.finding {
-                    (badge(tone_of(finding.urgency), &finding.urgency.to_string()))
-                    div { p.sentence { (finding.problem) } p.muted.sentence { (with_code(&finding.remedy)) } }
+            @for alike in found.chunk_by(|a, b| a.name == b.name) {
+                @let (shown, folded) = alike.split_at(alike.len().min(ALIKE_SHOWN));
+                @for it in shown { (finding(it)) }
+                @if let Some(first) = folded.first() {
+                    details id={ "more-" (first.name) } {
+                        summary.muted { (folded.len()) " more of this kind" }
+                        @for it in folded { (finding(it)) }
+                    }
                 }
             }
             @if !facts.unknown.is_empty() {
@@ -80,6 +98,15 @@ fn health(facts: &Facts) -> Markup {
                     ul { @for cause in facts.unknown.iter().take(20) { li.sentence { (cause) } } }
                 }
             }
+        }
+    }
+}
+
+fn finding(finding: &Finding) -> Markup {
+    html! {
+        div.finding {
+            (badge(tone_of(finding.urgency), &finding.urgency.to_string()))
+            div { p.sentence { (finding.problem) } p.muted.sentence { (with_code(&finding.remedy)) } }
         }
     }
 }

@@ -24,10 +24,10 @@ const SHOWN: usize = 10;
 /// The most records that one redrive sends.
 const REDRIVE_MAX: usize = 10_000;
 
-/// Returns `None` if the group has none, or the user may not see its settings.
-pub(super) async fn dead_letter_topic(ctx: &Context, group: &str) -> Option<String> {
-    let mut settings = ctx.admin().group_overrides(group).await.ok()?;
-    settings.remove("errors.deadletterqueue.topic.name").filter(|it| !it.is_empty())
+/// Returns `None` if the group has none.
+pub(super) async fn dead_letter_topic(ctx: &Context, group: &str) -> Result<Option<String>> {
+    let mut settings = ctx.admin().group_overrides(group).await?;
+    Ok(settings.remove("errors.deadletterqueue.topic.name").filter(|it| !it.is_empty()))
 }
 
 pub(super) fn jobs(offsets: &BTreeMap<TopicPartition, ShareOffset>) -> Markup {
@@ -106,9 +106,18 @@ pub(super) async fn section(
     topics: &BTreeSet<&str>,
     pending: u64,
 ) -> Markup {
-    let Some(topic) = dead_letter_topic(ctx, group).await else {
-        let advice = "Failed records are discarded. Set `errors.deadletterqueue.topic.name` with `klamm group alter` to keep them.";
-        return html! { section.card { h2 { "Dead letters" } (empty("No dead-letter topic that you may see", advice)) } };
+    let topic = match dead_letter_topic(ctx, group).await {
+        Ok(Some(topic)) => topic,
+        Ok(None) => {
+            let advice = "Failed records are discarded. Set `errors.deadletterqueue.topic.name` with `klamm group alter` to keep them.";
+            return card("Dead letters", &empty("No dead-letter topic", advice));
+        }
+        Err(cause) if cause.is_withheld() => {
+            let advice =
+                "To see whether it has a dead-letter topic, you need DescribeConfigs on the group.";
+            return card("Dead letters", &empty("You may not see the queue's settings", advice));
+        }
+        Err(cause) => return card("Dead letters", &problem(&cause)),
     };
     let (letters, notices) = match newest_letters(ctx, &topic, group).await {
         Ok((step, has_older)) => (

@@ -53,17 +53,21 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
     };
     let subjects: Vec<_> = items(&all).iter().map(text).filter(|it| is_searched(ctx, it)).collect();
     let (shown, links) = paginate(ctx, &subjects);
-    // A subject that was deleted in the meantime has empty cells.
     let requests = shown.iter().map(async |subject| {
-        get(ctx.admin(), &format!("{}/latest", versions_path(subject))).await.unwrap_or_default()
+        get(ctx.admin(), &format!("{}/latest", versions_path(subject))).await.map_err(Problem::from)
     });
     let latest = futures_util::future::join_all(requests).await;
     let rows = html! {
         @for (subject, latest) in shown.iter().zip(&latest) {
             tr {
                 td { a.name href=(subject_url(subject, "")) { (visible(subject)) } }
-                td { @if !latest.is_null() { (badge("plain", format_of(latest))) } }
-                @for field in ["version", "id"] { td.number { @if let Some(number) = latest[field].as_i64() { (number) } } }
+                @match latest {
+                    Ok(latest) => {
+                        td { (badge("plain", format_of(latest))) }
+                        @for field in ["version", "id"] { td.number { (latest[field].to_string()) } }
+                    },
+                    Err(problem) => td.muted colspan="3" { "Unknown: " (problem.message) },
+                }
             }
         }
     };

@@ -126,6 +126,9 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     let is_tiered = settings.as_ref().is_ok_and(|it| {
         it.get("remote.storage.enable").is_some_and(|it| it.value.as_deref() == Some("true"))
     });
+    let is_only_compacted = settings.as_ref().is_ok_and(|it| {
+        it.get("cleanup.policy").is_some_and(|it| it.value.as_deref() == Some("compact"))
+    });
     let declared = declared::owner_notice(ctx, ObjectKind::Topic, name, settings.is_ok()).await?;
     let (row, partitions) = (
         rows::topics(&facts).into_iter().find(|it| it.name == name),
@@ -162,7 +165,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
             }))
             (action_button(ctx, "Delete", "risky", "topic/delete", &[("name", name)]))
         }
-        @if !topic.is_internal { (action_button(ctx, "Empty", "risky", "topic/empty", &[("name", name)])) }
+        @if !topic.is_internal && !is_only_compacted { (action_button(ctx, "Empty", "risky", "topic/empty", &[("name", name)])) }
     };
     Ok(Page::new("topics", name, content).with_actions(actions))
 }
@@ -181,11 +184,14 @@ async fn partitions(
         .filter(|(_, it)| it.leader.is_some())
         .map(|(index, _)| TopicPartition::new(name, **index))
         .collect();
-    let list = async |spec| {
-        ctx.admin().list_offsets(spec, &led, Isolation::Uncommitted).await.unwrap_or_default()
+    let list = async |spec| ctx.admin().list_offsets(spec, &led, Isolation::Uncommitted).await;
+    let uploaded = async {
+        if is_tiered { list(OffsetSpec::LatestTiered).await } else { Ok(BTreeMap::new()) }
     };
-    let (starts, ends) = (list(OffsetSpec::Earliest).await, list(OffsetSpec::Latest).await);
-    let uploaded = if is_tiered { list(OffsetSpec::LatestTiered).await } else { BTreeMap::new() };
+    let listed =
+        tokio::try_join!(biased; list(OffsetSpec::Earliest), list(OffsetSpec::Latest), uploaded);
+    let failure = listed.as_ref().err().cloned().map(Problem::from);
+    let (starts, ends, uploaded) = listed.unwrap_or_default();
     let rows = html! {
         @for (index, partition) in shown {
             @let key = TopicPartition::new(name, **index);
@@ -198,7 +204,7 @@ async fn partitions(
                 } }
                 @for offset in [start, end] { td.number { (offset.map_or(UNKNOWN.to_owned(), |it| it.to_string())) } }
                 td.number { (facts.partition(name, **index).map_or(UNKNOWN.to_owned(), |it| super::widgets::stored(facts, it.log_bytes()))) }
-                @if is_tiered { td.number { (count(uploaded.zip(start).map_or(0, |(last, start)| (last + 1 - start).max(0)))) } }
+                @if is_tiered { td.number { (count_or_unknown(start.map(|start| uploaded.map_or(0, |last| (last + 1 - start).max(0))))) } }
             }
         }
     };
@@ -211,7 +217,7 @@ async fn partitions(
         "#Size",
         "#Offsets in the bucket",
     ];
-    html! { (table(&headings[..6 + usize::from(is_tiered)], &rows)) (links) }
+    html! { @if let Some(cause) = &failure { (problem(cause)) } (table(&headings[..6 + usize::from(is_tiered)], &rows)) (links) }
 }
 
 fn groups(name: &str, facts: &Facts) -> Markup {

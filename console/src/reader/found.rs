@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use client::{Admin, ConsumedRecord};
 use records::codec::{Decoded, Decoder, Part};
+use records::filter::{Doubt, Filter, Verdict};
 
 use super::memory::RECORD_OVERHEAD;
 use crate::problem::{Problem, Result};
@@ -12,9 +13,22 @@ pub(crate) struct Found {
     pub(crate) record: ConsumedRecord,
     /// For the key and the value: the schema that it was decoded with, or why that failed.
     pub(crate) schemas: [Option<std::result::Result<String, String>>; 2],
+    /// For each, whether the user may not ask for its schema. What looks like a `Long` could then have one.
+    pub(crate) is_schema_denied: [bool; 2],
 }
 
 impl Found {
+    pub(super) fn judge(&self, filter: &Filter) -> Verdict {
+        let verdict = filter.judge(&self.record);
+        let denied = Part::ALL
+            .into_iter()
+            .find(|it| self.is_schema_denied[*it as usize] && filter.reads(*it));
+        match denied {
+            Some(part) if verdict == Verdict::NoMatch => Verdict::Unsure(Doubt::Encoded(part)),
+            _ => verdict,
+        }
+    }
+
     /// Copies the record out of the batch that it would otherwise keep in memory. Returns its size.
     pub(super) fn detach(&mut self) -> usize {
         let ConsumedRecord { key, value, headers, .. } = &mut self.record;
@@ -33,7 +47,7 @@ pub(crate) struct Decoding {
     decoder: Decoder,
     parts: [bool; 2],
     /// For each part, why the registry is not asked again.
-    refusals: [Option<String>; 2],
+    refusals: [Option<Problem>; 2],
 }
 
 impl Decoding {
@@ -43,13 +57,14 @@ impl Decoding {
 
     pub(crate) async fn decode(&mut self, mut record: ConsumedRecord) -> Result<Found> {
         let mut schemas = [None, None];
+        let mut is_schema_denied = [false; 2];
         for (index, part) in Part::ALL.into_iter().enumerate() {
             if !self.parts[index] || !part.seems_encoded(&record) {
                 continue;
             }
             let decoded = match &self.refusals[index] {
                 None => Box::pin(self.decoder.decode(&record, part)).await.map_err(Problem::from),
-                Some(cause) => Err(Problem::invalid(cause)),
+                Some(problem) => Err(problem.clone()),
             };
             schemas[index] = match decoded {
                 Ok(Decoded::Unchanged) => None,
@@ -62,9 +77,44 @@ impl Decoding {
                 Err(problem) if matches!(problem.status.as_u16(), 401 | 500 | 503) => {
                     return Err(problem);
                 }
-                Err(problem) => Some(Err(self.refusals[index].insert(problem.message).clone())),
+                Err(problem) => {
+                    is_schema_denied[index] = problem.status == hyper::StatusCode::FORBIDDEN;
+                    Some(Err(self.refusals[index].insert(problem).message.clone()))
+                }
             };
         }
-        Ok(Found { record, schemas })
+        Ok(Found { record, schemas, is_schema_denied })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn eight_bytes_count_as_a_long_only_if_the_registry_could_be_asked() {
+        let record = ConsumedRecord {
+            topic: "orders".to_owned(),
+            partition: 0,
+            offset: 0,
+            leader_epoch: 0,
+            timestamp: 0,
+            key: Some("\0\0\0\0\x01\x04ab".into()),
+            value: None,
+            headers: Vec::new(),
+        };
+        let filter = Filter::parse("key = 'ab'").unwrap();
+        let judge = |is_denied| {
+            Found {
+                record: record.clone(),
+                schemas: [None, None],
+                is_schema_denied: [is_denied, false],
+            }
+            .judge(&filter)
+        };
+        assert_eq!(
+            [false, true].map(judge),
+            [Verdict::NoMatch, Verdict::Unsure(Doubt::Encoded(Part::Key))]
+        );
     }
 }

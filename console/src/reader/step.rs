@@ -324,7 +324,7 @@ impl Stepper<'_> {
             let offsets = record.offset..record.offset + 1;
             let mut found = decoding.decode(record).await?;
             lane.pass(&offsets, query.order);
-            match query.filter.as_ref().map_or(Verdict::Match, |it| it.judge(&found.record)) {
+            match query.filter.as_ref().map_or(Verdict::Match, |it| found.judge(it)) {
                 Verdict::Match => {
                     let bytes = found.detach();
                     self.selection.add(lane.rank, query.order.position(&offsets), found, bytes);

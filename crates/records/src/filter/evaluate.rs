@@ -13,6 +13,7 @@ use crate::position::parse_date_time;
 use crate::{binary_integer, json, shown};
 
 pub(super) const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+const YEARS: Range<i64> = 1900..2200;
 const DATE_LENGTH: usize = 10;
 const UUID_LENGTH: usize = 36;
 /// Binary data up to this size is also searched in hexadecimal.
@@ -174,6 +175,10 @@ impl<'a> Evaluation<'a> {
                         accepted.contains(&(*content).cmp(text))
                     }
                     Some(ms) => compares_in_time(ms, accepted, time),
+                    None if Number::parse(content.as_bytes()).is_some() => {
+                        self.doubt.get_or_insert(Doubt::OtherType("time"));
+                        false
+                    }
                     None => self.other_type(accepted, "time"),
                 }
             }
@@ -209,9 +214,12 @@ fn time_of(content: &str) -> Option<i64> {
     let whole = content.split_once('.').map_or(content, |(whole, _)| whole);
     let Ok(number) = whole.parse::<i64>() else { return parse_date_time(content) };
     Some(match number.unsigned_abs().checked_ilog10().unwrap_or(0) {
-        0..6 => number * DAY_MS,
+        // These could also be a year, a month or a time of day.
+        3 if YEARS.contains(&number) => return None,
+        5 | 6 => return None,
+        0..5 => number * DAY_MS,
         7 => return parse_date_time(&format!("{}-{}-{}", &whole[..4], &whole[4..6], &whole[6..])),
-        6 | 8 | 9 => number * 1000,
+        8 | 9 => number * 1000,
         10..14 => number,
         14..17 => number / 1000,
         _ => number / 1_000_000,

@@ -112,7 +112,7 @@ impl Filter {
     }
 
     /// Whether the filter looks at this part of a record.
-    pub(crate) fn reads(&self, part: Part) -> bool {
+    pub fn reads(&self, part: Part) -> bool {
         self.0.reads(part)
     }
 }
@@ -210,6 +210,9 @@ mod tests {
                 NoMatch,
             ),
             ("\u{feff}{\"a\":NaN,\"b\":[1,2]}", "value.b = 2", Match),
+            (r#"{"at":20000}"#, LATER, Match),
+            (r#"{"at":2026}"#, LATER, Unsure(Doubt::OtherType("time"))),
+            (r#"{"at":201911}"#, LATER, Unsure(Doubt::OtherType("time"))),
             (r#"{"at":20261122}"#, LATER, Match),
             (r#"{"at":63072000000}"#, LATER, NoMatch),
             (r#"{"at":"2026-11-21 09:00:00 UTC"}"#, LATER, Match),
