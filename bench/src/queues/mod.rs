@@ -28,7 +28,6 @@ const JOB: [u8; 100] = [7; 100];
 const BATCH_BYTES: usize = 16 << 10;
 /// Records per fetch, and whether that is a strict limit. The first is the default of Java's consumer.
 const CASES: [(i32, bool); 2] = [(500, false), (10, true)];
-const ROUNDS: usize = 3;
 /// Lets each new group settle quickly.
 const SETTINGS: [&str; 3] = [
     "group.share.min.heartbeat.interval.ms=500",
@@ -48,6 +47,9 @@ pub(crate) struct Args {
     /// Seconds per measurement.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
+    /// Alternating rounds. The result is their median.
+    #[arg(long, default_value = "3")]
+    rounds: std::num::NonZeroUsize,
     /// Seconds of load before the measurements, for Java's compiler.
     #[arg(long, default_value_t = 70)]
     warmup: u64,
@@ -84,12 +86,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let mut meets_targets = true;
     for case in CASES {
         let mut rounds = [Vec::new(), Vec::new()];
-        for side in [0, 1].repeat(ROUNDS) {
+        for side in [0, 1].repeat(args.rounds.get()) {
             rounds[side].push(queues[side].measure(case, args.seconds)?);
         }
         let [klamm, kafka] = rounds.map(|mut all| {
             all.sort_by(|a, b| a.per_second.total_cmp(&b.per_second));
-            all[ROUNDS / 2]
+            all[all.len() / 2]
         });
         let (speed, cost) =
             (klamm.per_second / kafka.per_second, klamm.cpu_micros / kafka.cpu_micros);

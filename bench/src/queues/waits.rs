@@ -36,8 +36,10 @@ pub(super) fn run(klamm: &Path) -> Result<()> {
         )?;
         cluster.wait_until_in_sync(topic)?;
     }
-    let added_mib = memory(&cluster)?;
-    println!("{DELAYED_JOBS} delayed jobs add {added_mib:.2} MiB to three brokers\n");
+    let [added_mib, further_mib] = memory(&cluster)?;
+    println!(
+        "{DELAYED_JOBS} delayed jobs add {added_mib:.2} MiB to three brokers, and a second such queue {further_mib:.2}\n"
+    );
     println!("| Late after a | Min ms | p50 ms | p99 ms | Max ms |");
     let mut meets_targets = added_mib < MEMORY_TARGET_MIB;
     let Timings { after_delay, after_backoff, .. } = timings(&cluster)?;
@@ -63,8 +65,8 @@ fn member(client: &client::Cluster, group: &str, topic: &str) -> ShareConsumer {
 }
 
 /// Returns the resident MiB that a queue of delayed jobs adds to brokers that already store the
-/// records and serve an empty queue.
-fn memory(cluster: &Cluster) -> Result<f64> {
+/// records and serve an empty queue, and what a second one adds. The first includes the cost of any first read.
+fn memory(cluster: &Cluster) -> Result<[f64; 2]> {
     with_clients(cluster, PARTITIONS, |client, index| {
         fill(client, index, DELAYED_JOBS / PARTITIONS as u64)
     })?;
@@ -86,7 +88,9 @@ fn memory(cluster: &Cluster) -> Result<f64> {
         Ok(bytes as f64 / f64::from(1 << 20))
     };
     let before = resident_with("empty", TIMED, 0)?;
-    Ok(resident_with("delayed", TOPIC, DELAYED_JOBS)? - before)
+    let with_one = resident_with("delayed", TOPIC, DELAYED_JOBS)?;
+    let with_two = resident_with("delayed-too", TOPIC, DELAYED_JOBS)?;
+    Ok([with_one - before, with_two - with_one])
 }
 
 /// By how many milliseconds each job was late.
