@@ -71,6 +71,11 @@ impl Request {
         self.headers.get(name)?.to_str().ok()
     }
 
+    pub(crate) fn has_password(&self) -> bool {
+        let credentials = self.header(header::AUTHORIZATION).and_then(|it| it.split_once(' '));
+        credentials.is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
+    }
+
     pub(crate) fn media_type(&self) -> String {
         let value = self.header(header::CONTENT_TYPE).unwrap_or_default();
         value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()

@@ -37,6 +37,8 @@ struct Live {
     /// What the last `gaps` event named as still standing.
     obstacles: Vec<Gap>,
     is_interrupted: bool,
+    /// Whether the client logs in again by reconnecting.
+    has_credentials: bool,
 }
 
 pub(crate) async fn stream(
@@ -55,11 +57,18 @@ pub(crate) async fn stream(
         render,
         obstacles: Vec::new(),
         is_interrupted: false,
+        has_credentials: ctx.request.has_password(),
     };
     let events = stream::unfold(Some(Box::new(live)), async |live| {
         let mut live = live?;
         Some(match Box::pin(live.next_events()).await {
-            Ok(text) => (live.console.memory.track(text), Some(live)),
+            Ok(text) => (text.into(), Some(live)),
+            Err(_) if live.has_credentials && live.session.has_ended() => {
+                let problem = Problem::unavailable(
+                    "the login has expired; hint: reconnect with Last-Event-ID",
+                );
+                (live.report("interrupted", &problem).into(), None)
+            }
             Err(problem) => (live.report("failed", &problem).into(), None),
         })
     });

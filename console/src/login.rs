@@ -96,6 +96,10 @@ async fn start_session(
     let secret = random_token();
     let lifetime = tokens.as_ref().map_or(Duration::MAX, |it| it.lifetime);
     let session = console.sessions.log_in(&secret, credentials, request.peer, lifetime).await?;
+    if let Some(replaced) = request.cookie(SESSION_COOKIE).and_then(|it| console.sessions.find(it))
+    {
+        replaced.end();
+    }
     if let Some(tokens) = tokens {
         session.tokens.replace(Some(tokens.clone()));
         world::tasks::spawn_local(oidc::keep_fresh(

@@ -103,8 +103,7 @@ impl From<client::Error> for Problem {
                 StatusCode::CONFLICT
             }
             (_, Some(ErrorCode::OffsetOutOfRange)) => {
-                let hint = "retention may have deleted those records; read with `from=beginning` and without \
-                            `cursor` and `group`, and commit that cursor";
+                let hint = "to move only that partition, read with `partition` and `from=beginning` alone, and commit that cursor";
                 return Self {
                     hint: Some(hint.to_owned()),
                     ..Self::new(StatusCode::RANGE_NOT_SATISFIABLE, error)

@@ -60,6 +60,12 @@ pub(crate) async fn dispatch(console: &Rc<Console>, request: Request) -> Respons
     result.unwrap_or_else(|problem| pages::error(None, &problem))
 }
 
+/// Returns the response to a request that has no valid login.
+pub(crate) async fn refuse_login(console: &Console, request: &Request) -> Option<Response> {
+    let problem = Box::pin(login::authenticate(console, request)).await.err()?;
+    Some(report(None, request, &problem))
+}
+
 async fn dispatch_as_user(console: &Rc<Console>, request: Request) -> Response {
     let session = match login::authenticate(console, &request).await {
         Ok(session) => session,

@@ -14,7 +14,7 @@ use hyper::header::{COOKIE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 use world::tasks::spawn_local;
 use world::{Listener, World};
 
@@ -26,6 +26,8 @@ use crate::{Environment, Options, routes, source};
 const CONNECTIONS_MAX: usize = 4096;
 const HEAD_BYTES_MAX: usize = 128 << 10;
 const BODY_BYTES_MAX: usize = 8 << 20;
+/// A longer body needs a login, and takes the rest from [`ALL_BODIES_BYTES`].
+const SMALL_BODY_BYTES: usize = 16 << 10;
 /// The memory for the bodies of all requests.
 const ALL_BODIES_BYTES: usize = 48 << 20;
 /// A connection is closed if it neither completes a request nor takes part of a response for this long.
@@ -132,9 +134,15 @@ async fn serve_connection(
         console.metrics.record(area, response.status(), clock.tick().saturating_sub(started_at));
         let (active_at, clock) = (Rc::clone(&active_at), Arc::clone(clock));
         let unsent = Arc::downgrade(&unsent);
+        let console = Rc::clone(console);
         let on_frame = move |frame: hyper::body::Frame<Bytes>| {
             active_at.set(clock.tick());
-            frame.map_data(|data| Bytes::from_owner(Unsent { data, _connection: unsent.upgrade() }))
+            frame.map_data(|data| {
+                Bytes::from_owner(Unsent {
+                    data: console.memory.track(data),
+                    _connection: unsent.upgrade(),
+                })
+            })
         };
         Ok::<_, std::convert::Infallible>(response.map(|body| body.map_frame(on_frame)))
     });
@@ -163,7 +171,7 @@ async fn respond(
     peer: IpAddr,
     is_invited: bool,
 ) -> Result<Response> {
-    let (mut head, incoming) = request.into_parts();
+    let (mut head, mut incoming) = request.into_parts();
     source::check(&console.options, &head.method, &head.headers, is_invited)?;
     if is_invited {
         if head.method == Method::OPTIONS {
@@ -173,29 +181,39 @@ async fn respond(
         head.headers.remove(COOKIE);
     }
     let peer = source::client_address(&console.options, peer, &head.headers);
-    let (body, _memory) = read_body(incoming, bodies).await?;
-    Ok(routes::dispatch(console, Request::new(head, body, peer)?).await)
-}
-
-async fn read_body(
-    mut incoming: Incoming,
-    memory: &Semaphore,
-) -> Result<(Bytes, Vec<SemaphorePermit<'_>>)> {
-    let (mut body, mut permits) = (Vec::new(), Vec::<SemaphorePermit<'_>>::new());
-    while incoming.size_hint().lower().saturating_add(body.len() as u64) <= BODY_BYTES_MAX as u64 {
-        let Some(frame) = incoming.frame().await else { return Ok((body.into(), permits)) };
-        let data = frame
-            .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error))?
-            .into_data()
-            .unwrap_or_default();
-        let permit = memory.try_acquire_many(u32::try_from(data.len()).unwrap_or(u32::MAX));
-        let permit =
-            permit.map_err(|_| Problem::unavailable("too many large requests are in progress"))?;
-        match permits.first_mut() {
-            Some(first) => first.merge(permit),
-            None => permits.push(permit),
+    let mut body = Vec::new();
+    let mut memory = bodies.try_acquire_many(0).expect("it is never closed");
+    while let Some(data) = next_data(&mut incoming, body.len()).await? {
+        if body.len() + data.len() > SMALL_BODY_BYTES {
+            if body.len() <= SMALL_BODY_BYTES
+                && let Some(refusal) =
+                    routes::refuse_login(console, &Request::new(head.clone(), Bytes::new(), peer)?)
+                        .await
+            {
+                // Many clients read the response only after they have sent the body.
+                let mut length = body.len();
+                while let Some(data) = next_data(&mut incoming, length).await? {
+                    length += data.len();
+                }
+                return Ok(refusal);
+            }
+            let permit = bodies.try_acquire_many(u32::try_from(data.len()).unwrap_or(u32::MAX));
+            memory
+                .merge(permit.map_err(|_| {
+                    Problem::unavailable("too many large requests are in progress")
+                })?);
         }
         body.extend_from_slice(&data);
     }
-    Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "a request may have 8 MiB"))
+    Ok(routes::dispatch(console, Request::new(head, body.into(), peer)?).await)
+}
+
+/// Returns the part of a body that follows its first `length` bytes.
+async fn next_data(incoming: &mut Incoming, length: usize) -> Result<Option<Bytes>> {
+    if incoming.size_hint().lower().saturating_add(length as u64) > BODY_BYTES_MAX as u64 {
+        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "a request may have 8 MiB"));
+    }
+    let frame = incoming.frame().await.transpose();
+    let frame = frame.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error))?;
+    Ok(frame.map(|it| it.into_data().unwrap_or_default()))
 }

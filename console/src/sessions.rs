@@ -56,8 +56,7 @@ pub(crate) struct Session {
 impl Session {
     /// Returns a client with its own connections, for fetches that wait.
     pub(crate) fn new_cluster(&self) -> Cluster {
-        let cluster = self.admin.cluster();
-        Cluster::new(cluster.world().clone(), cluster.options().clone())
+        self.admin.cluster().fork(RETRY_TIME)
     }
 
     pub(crate) fn producer(&self) -> &Producer {

@@ -72,6 +72,11 @@ pub(crate) async fn produce(
     partition: Option<&str>,
 ) -> Result<Response> {
     let (format, body) = (Format::of(&ctx.request.media_type())?, &ctx.request.body[..]);
+    if ctx.request.optional("partition").is_some() {
+        return Err(Problem::invalid(
+            "unknown parameter `partition`; hint: post to /topics/NAME/partitions/NUMBER",
+        ));
+    }
     let partition = partition
         .map(str::parse)
         .transpose()
@@ -120,7 +125,9 @@ pub(crate) async fn produce(
     for delivery in deliveries {
         results.push(async { Ok::<_, Problem>(delivery?.wait().await?) }.await);
     }
-    if let (Some(Err(problem)), true) = (results.first(), results.iter().all(Result::is_err)) {
+    if let Some(Err(problem)) = results.first()
+        && results.iter().all(|it| it.as_ref().is_err_and(|it| it.status == problem.status))
+    {
         return Err(problem.clone());
     }
     let offsets = results.into_iter().map(|result| match result {
@@ -182,6 +189,7 @@ fn parse(body: &[u8], format: Format, topic: &str) -> Result<Vec<ProducerRecord>
     };
     str::from_utf8(body).map_err(|error| malformed(&error))?;
     json::validate(body).map_err(|error| malformed(&error))?;
+    check_schema_fields(body, format)?;
     let items: Vec<_> = json::elements(json::member(body, "records").unwrap_or_default())
         .take(RECORDS_MAX + 1)
         .collect();
@@ -196,6 +204,24 @@ fn parse(body: &[u8], format: Format, topic: &str) -> Result<Vec<ProducerRecord>
         Ok(ProducerRecord { topic: topic.to_owned(), ..record })
     };
     items.into_iter().enumerate().map(parse_one).collect()
+}
+
+/// Refuses a schema that would be ignored, because the records would be stored without it.
+fn check_schema_fields(body: &[u8], format: Format) -> Result<()> {
+    const FIELDS: [&str; 4] = ["key_schema", "key_schema_id", "value_schema", "value_schema_id"];
+    for (name, _) in
+        json::members(body).filter(|(_, value)| !matches!(*value, b"null" | b"0" | b"\"\""))
+    {
+        let name = String::from_utf8_lossy(&name);
+        let is_used = matches!(format, Format::Schema(_)) && FIELDS.contains(&&*name);
+        if !is_used && name.to_ascii_lowercase().contains("schema") {
+            return Err(Problem::invalid(format_args!(
+                "`{name:.100}` is not a field of this format; hint: avro, protobuf and jsonschema take {}",
+                FIELDS.join(", ")
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn parse_record(item: &[u8], format: Format) -> std::result::Result<ProducerRecord, String> {
@@ -229,6 +255,12 @@ fn parse_headers(list: &[u8]) -> std::result::Result<Vec<(Bytes, Option<Bytes>)>
     let parse_one = |header| {
         let name = Format::Text.read(json::member(header, "key")?).ok()?;
         let value = json::member(header, "value").filter(|it| *it != b"null");
+        // A misspelled field must not become a null value.
+        if value.is_none()
+            && json::members(header).any(|(name, _)| !matches!(&*name, b"key" | b"value"))
+        {
+            return None;
+        }
         Some((name, value.map(|it| Format::Binary.read(it)).transpose().ok()?))
     };
     let headers: Option<Vec<_>> =
@@ -261,6 +293,11 @@ mod tests {
     fn errors_name_the_record_and_the_field() {
         for (body, cause) in [
             ("{", "not JSON"),
+            (r#"{"keySchemaId": 1, "records": [{"value": null}]}"#, "`keySchemaId` is not a field"),
+            (
+                r#"{"records": [{"value": null, "headers": [{"key": "a", "Value": "aGk="}]}]}"#,
+                ".headers must be",
+            ),
             (r#"{"records": {}}"#, "must be an array"),
             (r#"{"records": [{"value": "aGk="}, {"vaule": "aGk="}]}"#, "records[1] needs a value"),
             (r#"{"records": [{"value": "?"}]}"#, "records[0].value must be in Base64"),

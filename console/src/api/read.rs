@@ -63,7 +63,7 @@ pub(crate) async fn read(ctx: &Context, topic: &str) -> Result<Response> {
         r#"{{"atEnd":{is_at_end},"cursor":"{cursor}",{gaps}"records":{}}}"#,
         Json.records(&step.records)
     );
-    Ok(http::bytes(StatusCode::OK, "application/json", ctx.console.memory.track(body)))
+    Ok(http::bytes(StatusCode::OK, "application/json", body))
 }
 
 pub(crate) async fn follow(ctx: &Context, topic: &str) -> Result<Response> {
@@ -141,9 +141,14 @@ pub(crate) async fn commit(ctx: &Context, topic: &str) -> Result<Response> {
         .map_err(|cause| Problem::invalid(format_args!("cursor: {cause}")))?;
     cursor.check(topic, &find_topic(ctx.admin(), topic).await?)?;
     let partitions = cursor.positions(topic).into_keys().collect();
+    let offline = ctx.admin().offline_partitions(&partitions).await?;
     let ends = ctx
         .admin()
-        .offsets_or_end(OffsetSpec::Latest, &partitions, client::Isolation::Uncommitted)
+        .offsets_or_end(
+            OffsetSpec::Latest,
+            &(&partitions - &offline),
+            client::Isolation::Uncommitted,
+        )
         .await?;
     if let Some((partition, _)) =
         ends.iter().find(|(it, end)| cursor.offsets[&it.partition] > **end)
@@ -152,8 +157,10 @@ pub(crate) async fn commit(ctx: &Context, topic: &str) -> Result<Response> {
             "the cursor is past the end of partition {partition}"
         )));
     }
-    let committed =
-        |(it, offset)| (it, CommittedOffset { offset, leader_epoch: -1, metadata: String::new() });
+    let committed = |(it, offset): (client::TopicPartition, i64)| {
+        let leader_epoch = cursor.epochs.get(&it.partition).copied().unwrap_or(-1);
+        (it, CommittedOffset { offset, leader_epoch, metadata: String::new() })
+    };
     match ctx
         .admin()
         .commit_offsets(&group, &cursor.positions(topic).into_iter().map(committed).collect())

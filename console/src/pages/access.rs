@@ -241,8 +241,13 @@ pub(crate) async fn add_acl(ctx: &Context) -> Result<Outcome> {
     let request = &ctx.request;
     let mut acls = match request.text("role") {
         "" => vec![acl_of(ctx, request.text("operation"))?],
-        "Producer" => vec![acl_of(ctx, "Write")?, acl_of(ctx, "Describe")?],
-        "Consumer" => vec![acl_of(ctx, "Read")?, acl_of(ctx, "Describe")?],
+        // A topic's settings name the subjects of its schemas.
+        "Producer" => {
+            vec![acl_of(ctx, "Write")?, acl_of(ctx, "Describe")?, acl_of(ctx, "DescribeConfigs")?]
+        }
+        "Consumer" => {
+            vec![acl_of(ctx, "Read")?, acl_of(ctx, "Describe")?, acl_of(ctx, "DescribeConfigs")?]
+        }
         _ => return Err(Problem::invalid("role is not valid")),
     };
     if request.text("role") == "Consumer" {

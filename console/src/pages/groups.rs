@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::protection::{Change, ObjectKind};
-use client::admin::{GroupDescription, GroupKind, GroupReset, OffsetSpec, ShareOffset};
+use client::admin::{
+    CommittedOffset, GroupDescription, GroupKind, GroupReset, OffsetSpec, ShareOffset,
+};
 use client::{Isolation, TopicPartition};
 use diagnostics::facts::{Facts, OffsetFacts, rows};
 use diagnostics::text::pluralize;
@@ -11,16 +13,17 @@ use maud::{Markup, html};
 use records::position;
 
 use super::chart::chart;
+use super::topics::topic_ids;
 use super::widgets::{
     Column, UNKNOWN, action_button, age, ask, badge, card, count, count_or_unknown, empty,
-    form_button, group_link, hidden, is_confirmed, is_searched, missing_groups, paginate, rate,
-    search, shorten, size, sorted_table, stat, table, topic_link,
+    form_button, group_link, hidden, is_confirmed, is_searched, missing_groups, paginate, pin,
+    rate, search, shorten, size, sorted_table, stat, table, topic_link,
 };
 use super::{Outcome, Page, declared, queues};
 use crate::context::Context;
 use crate::http::local;
 use crate::problem::{Problem, Result};
-use crate::sessions::random_token;
+use crate::sessions::{digest, random_token};
 
 /// The rows of a reset's preview, and the members that a page lists.
 const LISTED_MAX: usize = 200;
@@ -259,6 +262,7 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
     if is_confirmed(ctx) {
         let offsets: Vec<(String, i32, i64)> =
             serde_json::from_str(request.text("offsets")).map_err(Problem::invalid)?;
+        pin(ctx, "a topic", &topic_ids(ctx, offsets.iter().map(|(topic, ..)| topic)).await?)?;
         let offsets = offsets
             .into_iter()
             .map(|(topic, index, offset)| (TopicPartition::new(topic, index), offset))
@@ -269,7 +273,27 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
             fence: request.flag("fence")?,
             offsets,
         };
-        admin.reset_group_offsets(&reset).await?;
+        match admin.reset_group_offsets(&reset).await {
+            // Apache Kafka lacks that request, but lets a client commit for a group without members.
+            Err(client::Error::Disconnected { is_private: true, .. })
+                if group.members.is_empty()
+                    && group.kind != GroupKind::Share
+                    && !admin.supports_mirrors().await? =>
+            {
+                let commits = reset.offsets.iter().map(|(partition, offset)| {
+                    (
+                        partition.clone(),
+                        CommittedOffset {
+                            offset: *offset,
+                            leader_epoch: -1,
+                            metadata: String::new(),
+                        },
+                    )
+                });
+                admin.commit_offsets(id, &commits.collect()).await?;
+            }
+            result => _ = result?,
+        }
         return Ok(Outcome::done(format!("Reset {}", pluralize(reset.offsets.len(), "partition"))));
     }
     let to = request
@@ -313,12 +337,14 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
         @if !group.members.is_empty() { p { "Its " (pluralize(group.members.len(), "member")) " will be removed, and rejoin at the new offsets." } }
         (table(&["Partition", "#From", "#To"], &rows))
     };
+    let ids = topic_ids(ctx, offsets.keys().map(|it| &it.topic)).await?;
     let listed: Vec<_> = offsets.iter().map(|(it, to)| (&it.topic, it.partition, to)).collect();
     let (offsets, token) =
         (serde_json::json!(listed).to_string(), format!("console-{}", random_token()));
     let extra = [
         ("offsets", &*offsets),
         ("token", &token),
+        pin(ctx, "a topic", &ids)?,
         ("fence", if group.members.is_empty() { "false" } else { "true" }),
     ];
     Ok(ask(ctx, "Reset the offsets?", &consequence, "Reset the offsets", &extra))
@@ -327,6 +353,11 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
 pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
     let (id, _, offsets) = describe(ctx).await?;
     declared::check(ctx, ObjectKind::Group, id, Change::Delete).await?;
+    let position = digest(&format!(
+        "{:?}",
+        Vec::from_iter(offsets.iter().map(|(partition, it)| (partition, it.start)))
+    ));
+    let pinned = pin(ctx, "the group's position", &position)?;
     if is_confirmed(ctx) {
         ctx.admin().delete_group(id).await?;
         return Ok(Outcome::Done {
@@ -339,5 +370,5 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
         p { "This destroys the position of " strong.name { (id) } " in " (pluralize(offsets.len(), "partition")) ". Its consumers would start anew." }
         @if unwritten > 0 { p { strong { (unwritten) " dead letters that are not written yet are discarded too." } } }
     };
-    Ok(ask(ctx, "Delete the group?", &consequence, "Delete the group", &[]))
+    Ok(ask(ctx, "Delete the group?", &consequence, "Delete the group", &[pinned]))
 }

@@ -20,14 +20,8 @@ pub(super) async fn describe(ctx: &Context) -> Result<Vec<DescribedMirror>> {
         return Ok(Vec::new());
     }
     // A listener that does not serve this request closes the connection, which other requests must not share.
-    let cluster = ctx.admin().cluster();
-    let options = client::ClusterOptions {
-        retry_for: std::time::Duration::ZERO,
-        ..cluster.options().clone()
-    };
-    Ok(client::Admin::new(client::Cluster::new(cluster.world().clone(), options))
-        .describe_mirrors(None, true)
-        .await?)
+    let cluster = ctx.admin().cluster().fork(std::time::Duration::ZERO);
+    Ok(client::Admin::new(cluster).describe_mirrors(None, true).await?)
 }
 
 pub(crate) async fn page(ctx: &Context) -> Result<Page> {

@@ -6,7 +6,8 @@ use client::admin::{ConfigEntry, ConfigResource, ConfigSource};
 use diagnostics::text::pluralize;
 use maud::{Markup, html};
 
-use super::widgets::{action_button, ask, dialog, hidden, is_confirmed, table, with_code};
+use super::topics::topic_ids;
+use super::widgets::{action_button, ask, dialog, hidden, is_confirmed, pin, table, with_code};
 use super::{Outcome, units};
 use crate::context::Context;
 use crate::problem::{Problem, Result};
@@ -85,6 +86,11 @@ pub(crate) async fn configure(ctx: &Context) -> Result<Outcome> {
         ));
     }
     let changes = changes(ctx)?;
+    let id = match &resource {
+        ConfigResource::Topic(name) => topic_ids(ctx, [name]).await?,
+        _ => String::new(),
+    };
+    let pinned = pin(ctx, "the topic", &id)?;
     let is_topic = matches!(resource, ConfigResource::Topic(_));
     if request.flag("all")? && !is_topic {
         resource = ConfigResource::Broker(None);
@@ -109,7 +115,7 @@ pub(crate) async fn configure(ctx: &Context) -> Result<Outcome> {
         p { "This changes " strong.name { (resource) } "." @if may_delete { " Records that the new settings do not keep are deleted for good." } }
         (table(&["Setting", "Now", "New"], &rows))
     };
-    Ok(ask(ctx, "Change the settings?", &consequence, "Change the settings", &[]))
+    Ok(ask(ctx, "Change the settings?", &consequence, "Change the settings", &[pinned]))
 }
 
 fn form(ctx: &Context, entry: &ConfigEntry) -> Outcome {

@@ -12,8 +12,8 @@ use records::position::find_topic;
 
 use super::widgets::{
     Column, UNKNOWN, action_button, ask, badge, card, count, count_or_unknown, empty, form_button,
-    group_link, hidden, is_confirmed, is_searched, missing_groups, paginate, problem, rate, search,
-    size, sorted_table, stat, table, topic_link,
+    group_link, hidden, is_confirmed, is_searched, missing_groups, paginate, pin, problem, rate,
+    search, size, sorted_table, stat, table, topic_link,
 };
 use super::{Outcome, Page, declared, settings};
 use crate::context::Context;
@@ -298,9 +298,21 @@ pub(crate) async fn empty_topic(ctx: &Context) -> Result<Outcome> {
     ))
 }
 
+/// Returns a digest of these topics' ids, for [`pin`].
+pub(super) async fn topic_ids(
+    ctx: &Context,
+    names: impl IntoIterator<Item: Into<String>>,
+) -> Result<String> {
+    let names: BTreeSet<String> = names.into_iter().map(Into::into).collect();
+    let topics = ctx.admin().topics(Some(&Vec::from_iter(names))).await?.topics;
+    Ok(crate::sessions::digest(&topics.values().map(|it| it.id.to_string()).collect::<String>()))
+}
+
 pub(crate) async fn grow(ctx: &Context) -> Result<Outcome> {
     let (name, total) =
         (ctx.request.required("name")?, ctx.request.number("partitions")?.unwrap_or(0));
+    let id = topic_ids(ctx, [name]).await?;
+    let pinned = pin(ctx, "the topic", &id)?;
     ctx.admin().create_partitions(name, total, !is_confirmed(ctx)).await?;
     if !is_confirmed(ctx) {
         let consequence = html! { p { "Keys of " strong { (name) } " will go to other partitions than before. Partitions cannot be removed." } };
@@ -309,7 +321,7 @@ pub(crate) async fn grow(ctx: &Context) -> Result<Outcome> {
             &format!("Grow to {total} partitions?"),
             &consequence,
             "Add the partitions",
-            &[],
+            &[pinned],
         ));
     }
     Ok(Outcome::done(format!("{name} has {total} partitions")))

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use client::admin::transactions::TransactionDescription;
 use client::{TransactionOptions, TransactionalProducer};
 use diagnostics::names::visible;
 use diagnostics::text::pluralize;
 use maud::html;
 
 use super::widgets::{
-    action_button, age, ask, badge, empty, is_confirmed, paginate, shorten, table, topic_link,
+    PINNED, action_button, age, ask, badge, empty, is_confirmed, paginate, pin, shorten, table,
+    topic_link,
 };
 use super::{Outcome, Page};
 use crate::context::Context;
@@ -37,7 +39,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
                 td.number { (it.listing.producer_id) }
                 td.number { (age(it.started_ms.map(|it| ctx.now_ms() - it))) }
                 td.number { (age(Some(it.timeout_ms.into()))) }
-                td.number { (action_button(ctx, "Abort", "small risky", "transaction/abort", &[("id", &it.listing.id)])) }
+                td.number { (action_button(ctx, "Abort", "small risky", "transaction/abort", &[("id", &it.listing.id), (PINNED, &identity(it))])) }
             }
         }
     };
@@ -53,6 +55,11 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     Ok(Page::new("transactions", "Transactions", content))
 }
 
+/// Tells a transaction from the others of its transactional id.
+fn identity(it: &TransactionDescription) -> String {
+    format!("{}-{}-{}", it.listing.producer_id, it.producer_epoch, it.started_ms.unwrap_or(-1))
+}
+
 pub(crate) async fn abort(ctx: &Context) -> Result<Outcome> {
     let id = ctx.request.required("id")?;
     let transaction = ctx.admin().describe_transaction(id).await?;
@@ -62,11 +69,19 @@ pub(crate) async fn abort(ctx: &Context) -> Result<Outcome> {
             "the transaction has ended in the meantime",
         ));
     }
+    let identity = identity(&transaction);
+    let pinned = pin(ctx, "the open transaction", &identity)?;
     if !is_confirmed(ctx) {
         let consequence = html! {
             p { "This discards what " strong.name { (id) } " has written to " (pluralize(transaction.partitions.len(), "partition")) ", and fences its producer." }
         };
-        return Ok(ask(ctx, "Abort the transaction?", &consequence, "Abort the transaction", &[]));
+        return Ok(ask(
+            ctx,
+            "Abort the transaction?",
+            &consequence,
+            "Abort the transaction",
+            &[pinned],
+        ));
     }
     let options =
         TransactionOptions { id: id.to_owned(), timeout_ms: transaction.timeout_ms, is_v2: false };

@@ -9,6 +9,8 @@ use crate::http::{local, url};
 use crate::problem::Problem;
 
 const ROWS_PER_PAGE: usize = 100;
+/// See [`pin`].
+pub(super) const PINNED: &str = "pinned";
 /// Stands for a value that is not known.
 pub(super) const UNKNOWN: &str = "–";
 
@@ -245,6 +247,22 @@ pub(super) fn action_button(
 
 pub(super) fn is_confirmed(ctx: &Context) -> bool {
     matches!(ctx.request.flag("confirmed"), Ok(true))
+}
+
+/// Returns the field by which a question identifies what it is about, since names are reused. Fails
+/// if the request has that field from another `state`.
+pub(super) fn pin<'a>(
+    ctx: &Context,
+    what: &str,
+    state: &'a str,
+) -> Result<(&'static str, &'a str), Problem> {
+    match ctx.request.optional(PINNED) {
+        Some(seen) if seen != state => Err(Problem::new(
+            hyper::StatusCode::CONFLICT,
+            format_args!("{what} has changed in the meantime; hint: reload the page"),
+        )),
+        _ => Ok((PINNED, state)),
+    }
 }
 
 /// A field that keeps the browser from submitting a question until the user has typed a topic's name.

@@ -1,6 +1,7 @@
 //! A position in the partitions of one topic, as text: `TOPIC_ID~PARTITION-OFFSET~…`.
 //!
-//! It is all the state of a read, so any replica of the console can continue it.
+//! It is all the state of a read, so any replica of the console can continue it. A partition that
+//! appears twice has its leader epoch first. Version 0.2.0 keeps the last entry, and so reads these cursors too.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,28 +17,45 @@ pub(crate) struct Cursor {
     pub(crate) topic_id: Uuid,
     /// The next offset to read, by partition. Backwards, the offset after it.
     pub(crate) offsets: BTreeMap<i32, i64>,
+    /// The leader epochs in which these offsets were valid, as far as they are known.
+    pub(crate) epochs: BTreeMap<i32, i32>,
 }
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.topic_id)?;
-        self.offsets.iter().try_for_each(|(partition, offset)| write!(f, "~{partition}-{offset}"))
+        for (partition, offset) in &self.offsets {
+            if let Some(epoch) = self.epochs.get(partition) {
+                write!(f, "~{partition}-{epoch}")?;
+            }
+            write!(f, "~{partition}-{offset}")?;
+        }
+        Ok(())
     }
 }
 
 impl Cursor {
     pub(crate) fn parse(text: &str) -> std::result::Result<Self, String> {
-        let mut parts = text.split('~');
-        let topic_id = parts.next().and_then(|it| it.parse().ok());
-        let offsets = parts.map(|it| {
-            let (partition, offset) = it.split_once('-')?;
-            Some((partition.parse().ok()?, offset.parse().ok().filter(|it| *it >= 0)?))
-        });
-        let parsed =
-            topic_id.zip(offsets.collect::<Option<BTreeMap<_, _>>>().filter(|it| !it.is_empty()));
-        parsed
-            .map(|(topic_id, offsets)| Self { topic_id, offsets })
-            .ok_or_else(|| "expected the cursor of an earlier response".to_owned())
+        Self::read(text).ok_or_else(|| "expected the cursor of an earlier response".to_owned())
+    }
+
+    fn read(text: &str) -> Option<Self> {
+        let (topic_id, entries) = text.split_once('~')?;
+        let mut cursor = Self {
+            topic_id: topic_id.parse().ok()?,
+            offsets: BTreeMap::new(),
+            epochs: BTreeMap::new(),
+        };
+        for entry in entries.split('~') {
+            let (partition, number) = entry.split_once('-')?;
+            let partition = partition.parse().ok()?;
+            if let Some(epoch) =
+                cursor.offsets.insert(partition, number.parse().ok().filter(|it| *it >= 0)?)
+            {
+                cursor.epochs.insert(partition, epoch.try_into().ok()?);
+            }
+        }
+        Some(cursor)
     }
 
     /// The API's cursor of a backward read continues with a dot and the position at which it stops.
@@ -75,8 +93,11 @@ mod tests {
 
     #[test]
     fn a_cursor_survives_its_text_form() {
-        let cursor =
-            Cursor { topic_id: Uuid([0xfb; 16]), offsets: [(0, 7), (12, i64::MAX)].into() };
+        let cursor = Cursor {
+            topic_id: Uuid([0xfb; 16]),
+            offsets: [(0, 7), (12, i64::MAX)].into(),
+            epochs: [(12, 3)].into(),
+        };
         assert_eq!(Cursor::parse(&cursor.to_string()), Ok(cursor.clone()));
         for suffix in ["", "~", "~1", "~1--2", "~a-1"] {
             assert!(Cursor::parse(&format!("{}{suffix}", cursor.topic_id)).is_err(), "{suffix}");

@@ -1,12 +1,19 @@
 //! Decodes a record with its schemas.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use bytes::Bytes;
 use client::{Admin, ConsumedRecord};
+use hyper::StatusCode;
 use records::codec::{Decoded, Decoder, Part};
 use records::filter::{Doubt, Filter, Verdict};
 
 use super::memory::RECORD_OVERHEAD;
 use crate::problem::{Problem, Result};
+
+/// After this long, a stream asks again for a schema that was missing or denied.
+const CACHE_LIFETIME: Duration = Duration::from_secs(30);
 
 /// A record, with its key and value decoded if they have a schema.
 pub(crate) struct Found {
@@ -44,46 +51,69 @@ impl Found {
 }
 
 pub(crate) struct Decoding {
+    admin: Admin,
     decoder: Decoder,
     parts: [bool; 2],
-    /// For each part, why the registry is not asked again.
-    refusals: [Option<Problem>; 2],
+    /// Why the registry is not asked again: by schema id, or under `None` for all.
+    refusals: BTreeMap<Option<String>, Problem>,
+    /// Set by the first failure.
+    expires_at: Option<Duration>,
 }
 
 impl Decoding {
     pub(crate) fn new(admin: &Admin, parts: [bool; 2]) -> Self {
-        Self { decoder: Decoder::new(admin.clone()), parts, refusals: [None, None] }
+        Self {
+            admin: admin.clone(),
+            decoder: Decoder::new(admin.clone()),
+            parts,
+            refusals: BTreeMap::new(),
+            expires_at: None,
+        }
     }
 
     pub(crate) async fn decode(&mut self, mut record: ConsumedRecord) -> Result<Found> {
+        if self.expires_at.is_some_and(|at| at <= self.now()) {
+            *self = Self::new(&self.admin, self.parts);
+        }
         let mut schemas = [None, None];
         let mut is_schema_denied = [false; 2];
         for (index, part) in Part::ALL.into_iter().enumerate() {
             if !self.parts[index] || !part.seems_encoded(&record) {
                 continue;
             }
-            let decoded = match &self.refusals[index] {
+            let id = part.schema_id(&record).map(|id| id.to_string());
+            let decoded = match self.refusals.get(&None).or(self.refusals.get(&id)) {
                 None => Box::pin(self.decoder.decode(&record, part)).await.map_err(Problem::from),
                 Some(problem) => Err(problem.clone()),
             };
             schemas[index] = match decoded {
                 Ok(Decoded::Unchanged) => None,
-                Ok(Decoded::Json(id, json)) => {
+                Ok(Decoded::Json(_, json)) => {
                     *[&mut record.key, &mut record.value][index] = Some(json.into());
-                    Some(Ok(id.to_string()))
+                    id.map(Ok)
                 }
                 Ok(Decoded::Failed(error)) => Some(Err(error.to_string())),
                 // The cursor must not pass records because of an outage.
-                Err(problem) if matches!(problem.status.as_u16(), 401 | 500 | 503) => {
+                Err(problem)
+                    if matches!(problem.status.as_u16(), 401 | 408 | 429 | 500 | 502..) =>
+                {
                     return Err(problem);
                 }
                 Err(problem) => {
-                    is_schema_denied[index] = problem.status == hyper::StatusCode::FORBIDDEN;
-                    Some(Err(self.refusals[index].insert(problem).message.clone()))
+                    is_schema_denied[index] = problem.status == StatusCode::FORBIDDEN;
+                    let scope = id.filter(|_| problem.status != StatusCode::NOT_IMPLEMENTED);
+                    Some(Err(self.refusals.entry(scope).or_insert(problem).message.clone()))
                 }
             };
         }
+        if self.expires_at.is_none() && schemas.iter().any(|it| matches!(it, Some(Err(_)))) {
+            self.expires_at = Some(self.now() + CACHE_LIFETIME);
+        }
         Ok(Found { record, schemas, is_schema_denied })
+    }
+
+    fn now(&self) -> Duration {
+        self.admin.cluster().world().clock.tick()
     }
 }
 

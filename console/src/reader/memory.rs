@@ -63,25 +63,29 @@ impl Memory {
     }
 
     /// Counts a part of a response until it has been sent.
-    pub(crate) fn track(&self, text: String) -> Bytes {
-        self.output.fetch_add(text.len(), Ordering::Relaxed);
-        Bytes::from_owner(Tracked { text: text.into_boxed_str(), output: Arc::clone(&self.output) })
+    pub(crate) fn track(&self, mut data: Bytes) -> Bytes {
+        // Spare capacity would not be counted.
+        if data.is_unique() {
+            data = Vec::from(data).into_boxed_slice().into();
+        }
+        self.output.fetch_add(data.len(), Ordering::Relaxed);
+        Bytes::from_owner(Tracked { data, output: Arc::clone(&self.output) })
     }
 }
 
 struct Tracked {
-    text: Box<str>,
+    data: Bytes,
     output: Arc<AtomicUsize>,
 }
 
 impl AsRef<[u8]> for Tracked {
     fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
+        &self.data
     }
 }
 
 impl Drop for Tracked {
     fn drop(&mut self) {
-        self.output.fetch_sub(self.text.len(), Ordering::Relaxed);
+        self.output.fetch_sub(self.data.len(), Ordering::Relaxed);
     }
 }

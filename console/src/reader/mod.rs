@@ -7,6 +7,7 @@ mod cursor;
 mod follow;
 mod found;
 mod gap;
+mod locate;
 mod memory;
 mod merge;
 mod query;
@@ -18,12 +19,9 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::admin::OffsetSpec;
 use client::consumer::batches::Wanted;
-use client::{Admin, Cluster, Error, Isolation, TopicMetadata, TopicPartition};
-use futures_util::future::join_all;
-use records::position::{self, Start};
-use wire::ErrorCode;
+use client::{Admin, Cluster, TopicMetadata};
+use records::position;
 
 pub(crate) use self::cursor::Cursor;
 pub(crate) use self::follow::Follower;
@@ -34,23 +32,11 @@ pub(crate) use self::query::{Order, Query};
 use crate::context::{Console, Context};
 use crate::problem::{Problem, Result};
 
-type Partitions = BTreeSet<TopicPartition>;
-type Offsets = BTreeMap<TopicPartition, i64>;
-
 /// The result of one step.
 #[derive(Default)]
 pub(crate) struct Step {
     pub(crate) records: Vec<Found>,
     pub(crate) gaps: Vec<Gap>,
-}
-
-/// What a leader reports for a partition.
-struct Bounds {
-    /// The offsets that the query selects and that can be read.
-    selected: Range<i64>,
-    /// Those that it selects, but that are in or behind an open transaction.
-    hidden: Range<i64>,
-    high_watermark: i64,
 }
 
 pub(crate) struct Reader {
@@ -61,6 +47,10 @@ pub(crate) struct Reader {
     query: Query,
     decoding: Decoding,
     unread: BTreeMap<i32, Range<i64>>,
+    /// No record up to the end of `unread` has a later leader epoch.
+    epochs: BTreeMap<i32, i32>,
+    /// The gaps before the first position, until a step has returned them.
+    unreported: Vec<Gap>,
     /// The open transactions and unavailable partitions when the bounds were read.
     obstacles: BTreeMap<i32, Gap>,
     /// The partitions that were unavailable when the read started, and so got no position.
@@ -90,6 +80,8 @@ impl Reader {
             metadata,
             query,
             unread: BTreeMap::new(),
+            epochs: BTreeMap::new(),
+            unreported: Vec::new(),
             obstacles: BTreeMap::new(),
             unplaced: BTreeSet::new(),
             batch_bytes: 0,
@@ -113,150 +105,6 @@ impl Reader {
         Ok(())
     }
 
-    /// Without `partition`, one that a forward cursor lacks is new, and is read from its start.
-    fn is_selected(&self, index: i32) -> bool {
-        let Query { partitions, cursor, end, order, .. } = &self.query;
-        match (cursor, end) {
-            (_, Some(end)) => end.offsets.contains_key(&index),
-            (Some(cursor), None) => {
-                cursor.offsets.contains_key(&index)
-                    || self.unplaced.contains(&index)
-                    || (partitions.is_empty() && *order == Order::Oldest)
-            }
-            (None, None) => partitions.is_empty() || partitions.contains(&index),
-        }
-    }
-
-    /// Sets the unread offsets. Each leader is asked on its own, so that one outage does not hide the rest.
-    async fn locate(&mut self) -> Result<()> {
-        let committed = match self.query.group.as_ref().filter(|_| self.query.cursor.is_none()) {
-            Some(group) => self.admin.fetch_offsets(group).await?,
-            None => BTreeMap::new(),
-        };
-        let mut by_leader: BTreeMap<_, Partitions> = BTreeMap::new();
-        for (index, partition) in
-            self.metadata.partitions.iter().filter(|(index, _)| self.is_selected(**index))
-        {
-            by_leader
-                .entry(partition.leader)
-                .or_default()
-                .insert(TopicPartition::new(&self.topic, *index));
-        }
-        let results = join_all(by_leader.values().map(|partitions| self.bounds(partitions))).await;
-        self.obstacles.clear();
-        for (partitions, result) in by_leader.values().zip(results) {
-            for partition in partitions {
-                let index = partition.partition;
-                let [resumed, end] = [&self.query.cursor, &self.query.end]
-                    .map(|it| it.as_ref()?.offsets.get(&index).copied());
-                let position = resumed.or(committed.get(partition).map(|it| it.offset));
-                let mut unread = match &result {
-                    Ok(bounds) => self.apply(partition, &bounds[partition], position)?,
-                    Err(problem)
-                        if problem.is_outage() && (position.is_some() || self.query.may_skip) =>
-                    {
-                        self.obstacles.insert(index, Gap::unavailable(index, &problem.message));
-                        let Some(position) = position else {
-                            self.unplaced.insert(index);
-                            continue;
-                        };
-                        position..position
-                    }
-                    Err(problem) => return Err(problem.clone()),
-                };
-                if self.unplaced.remove(&index) && matches!(self.query.from, Some(Start::End)) {
-                    unread.start = unread.end;
-                }
-                match self.query.order {
-                    Order::Oldest => {
-                        unread.start = position.unwrap_or(unread.start);
-                        unread.end = end.unwrap_or(unread.end).max(unread.start);
-                    }
-                    Order::Newest => {
-                        unread.end = position.unwrap_or(unread.end);
-                        unread.start = end.unwrap_or(unread.start).min(unread.end);
-                    }
-                }
-                self.unread.insert(index, unread);
-            }
-        }
-        match self.obstacles.values().next() {
-            Some(gap) if self.unread.keys().all(|index| self.is_unavailable(*index)) => {
-                Err(Problem::unavailable(&gap.cause))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Notes an open transaction, and returns the selected offsets.
-    fn apply(
-        &mut self,
-        partition: &TopicPartition,
-        bounds: &Bounds,
-        position: Option<i64>,
-    ) -> Result<Range<i64>> {
-        if let Some(position) = position.filter(|it| *it > bounds.high_watermark) {
-            return Err(Error::refused(
-                format!("{partition} at offset {position}, past its end"),
-                ErrorCode::OffsetOutOfRange,
-            )
-            .into());
-        }
-        let Query { end, cursor, order, .. } = &self.query;
-        // A read that has its newest position from an earlier request has reported this then.
-        let is_settled = end.is_some() || (cursor.is_some() && *order == Order::Newest);
-        if !bounds.hidden.is_empty() && !is_settled {
-            let gap = Gap::new(
-                Reason::OpenTransaction,
-                partition.partition,
-                bounds.hidden.clone(),
-                String::new(),
-            );
-            self.obstacles.insert(partition.partition, gap);
-        }
-        Ok(bounds.selected.clone())
-    }
-
-    async fn bounds(&self, partitions: &Partitions) -> Result<BTreeMap<TopicPartition, Bounds>> {
-        let Query { from, to, cursor, order, isolation, .. } = &self.query;
-        let list = async |spec, isolation| {
-            Ok::<_, records::Error>(self.admin.offsets_or_end(spec, partitions, isolation).await?)
-        };
-        let resolve = async |at: Option<Start>, isolation| match at {
-            Some(at) => Box::pin(position::resolve(&self.admin, at, partitions, isolation)).await,
-            None => Ok(Offsets::new()),
-        };
-        // The requests share a connection, so the last stable offsets are not the older ones.
-        let (starts, ends, stable, froms, tos) = tokio::try_join!(
-            biased;
-            list(OffsetSpec::Earliest, Isolation::Uncommitted),
-            list(OffsetSpec::Latest, Isolation::Uncommitted),
-            resolve((*isolation == Isolation::Committed).then_some(Start::End), Isolation::Committed),
-            resolve(from.filter(|_| cursor.is_none() || *order == Order::Newest), *isolation),
-            resolve(*to, Isolation::Uncommitted),
-        )?;
-        let bounds = partitions.iter().map(|partition| {
-            let high_watermark = *ends.get(partition)?;
-            let clamp = |offsets: &Offsets, default: i64| {
-                offsets.get(partition).map_or(default, |it| high_watermark.min(*it))
-            };
-            let start = clamp(&froms, 0).max(clamp(&starts, 0));
-            let end = clamp(&tos, high_watermark);
-            let stable = clamp(&stable, high_watermark);
-            Some((
-                partition.clone(),
-                Bounds {
-                    selected: start..end.min(stable),
-                    hidden: stable.max(start)..end,
-                    high_watermark,
-                },
-            ))
-        });
-        bounds
-            .collect::<Option<_>>()
-            .ok_or_else(|| Problem::not_found(format_args!("topic {} was deleted", self.topic)))
-    }
-
     /// Returns up to `limit` records. It can return none although some are left.
     pub(crate) async fn step(&mut self, limit: usize) -> Result<Step> {
         let console = Rc::clone(&self.console);
@@ -264,6 +112,7 @@ impl Reader {
         for gap in step.gaps.extract_if(.., |gap| !gap.reason.is_passed()) {
             self.obstacles.insert(gap.partition, gap);
         }
+        step.gaps.append(&mut self.unreported);
         step.gaps.extend(self.obstacles.values().cloned());
         Ok(step)
     }
@@ -285,7 +134,10 @@ impl Reader {
     }
 
     pub(crate) fn cursor(&self) -> Cursor {
-        self.cursor_at(|unread| self.query.order.position(unread))
+        Cursor {
+            epochs: self.epochs.clone(),
+            ..self.cursor_at(|unread| self.query.order.position(unread))
+        }
     }
 
     /// Where the read stops.
@@ -299,6 +151,7 @@ impl Reader {
         Cursor {
             topic_id: self.metadata.id,
             offsets: self.unread.iter().map(|(index, it)| (*index, offset(it))).collect(),
+            epochs: BTreeMap::new(),
         }
     }
 

@@ -90,6 +90,14 @@ impl Query {
         if query.group.is_some() && query.order == Order::Newest {
             return Err(Problem::invalid("a group reads the oldest records first"));
         }
+        let mut resumed = query.cursor.iter().flat_map(|it| it.offsets.keys());
+        if !query.partitions.is_empty()
+            && let Some(other) = resumed.find(|it| !query.partitions.contains(it))
+        {
+            return Err(Problem::invalid(format_args!(
+                "partition: the cursor also reads partition {other}"
+            )));
+        }
         Ok(query)
     }
 }

@@ -22,8 +22,8 @@ const STEP_TIME: Duration = Duration::from_secs(1);
 /// A fetch is empty while the broker loads records from remote storage.
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many records are examined before other requests get a turn.
-const RECORDS_PER_TURN: usize = 2000;
+/// How long records are examined before other requests get a turn.
+const TURN_TIME: Duration = Duration::from_millis(5);
 /// A search is expected to examine this many records at least.
 const SEARCH_RECORDS: usize = 2000;
 /// A step with no more offsets than this, as in a live stream, gets a quarter of the memory.
@@ -90,7 +90,7 @@ struct Stepper<'a> {
     memory: &'a Memory,
     selection: Selection<Found>,
     round_bytes: usize,
-    examined: usize,
+    turn_ends_at: Duration,
     progressed_at: Duration,
 }
 
@@ -122,8 +122,14 @@ pub(super) async fn run(reader: &mut Reader, memory: &Memory, limit: usize) -> R
     memory.wait_for_room(&reader.console.world).await;
     let selection = Selection::new(limit, memory.result_bytes().min(round_bytes));
     let progressed_at = reader.now();
-    let mut stepper =
-        Stepper { reader, memory, selection, round_bytes, examined: 0, progressed_at };
+    let mut stepper = Stepper {
+        reader,
+        memory,
+        selection,
+        round_bytes,
+        turn_ends_at: progressed_at + TURN_TIME,
+        progressed_at,
+    };
     while let wanted @ [_, ..] = &stepper.plan(&lanes, progressed_at + STEP_TIME)[..] {
         stepper.round(wanted, &mut lanes).await?;
     }
@@ -195,10 +201,12 @@ impl Stepper<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        if self.reader.now() > self.progressed_at + STALL_TIMEOUT {
+        if asked_at > self.progressed_at + STALL_TIMEOUT {
             for lane in lanes.values_mut().filter(|it| it.is_open() && it.rank.is_first()) {
-                lane.outage =
-                    Some("its leader returns no records; remote storage may be slow".to_owned());
+                lane.outage = Some(
+                    "its leader returns no records; remote storage may be slow, or a quota used up"
+                        .to_owned(),
+                );
             }
         }
         if has_failed {
@@ -314,7 +322,9 @@ impl Stepper<'_> {
         if query.order == Order::Newest {
             records.reverse();
         }
-        let now_ms = admin.cluster().world().clock.wall_ms();
+        let clock = &admin.cluster().world().clock;
+        let deadline = clock.tick() + STEP_TIME;
+        let now_ms = clock.wall_ms();
         let times = times(records.iter().map(|it| it.timestamp).collect(), query.order, now_ms);
         for (record, time) in records.into_iter().zip(times) {
             lane.rank = lane.rank.next(time.min(lane.time_ahead));
@@ -334,9 +344,12 @@ impl Stepper<'_> {
                     lane.skip(Reason::NotFiltered, offsets, || explain(doubt, &found));
                 }
             }
-            self.examined += 1;
-            if self.examined.is_multiple_of(RECORDS_PER_TURN) {
+            if clock.tick() >= self.turn_ends_at {
                 tokio::task::yield_now().await;
+                self.turn_ends_at = clock.tick() + TURN_TIME;
+                if clock.tick() >= deadline {
+                    return Ok(false);
+                }
             }
         }
         Ok(true)

@@ -95,6 +95,8 @@ struct Retries<'a> {
     deadline: Duration,
     backoff: Duration,
     was_suspended: bool,
+    /// Whether the previous attempt was a private request whose connection closed.
+    was_closed: bool,
 }
 
 impl<'a> Retries<'a> {
@@ -108,6 +110,7 @@ impl<'a> Retries<'a> {
             deadline: start.saturating_add(retry_for),
             backoff: BACKOFF_MIN,
             was_suspended: false,
+            was_closed: false,
         }
     }
 
@@ -125,7 +128,14 @@ impl<'a> Retries<'a> {
         }
         let is_bootstrap_failure =
             matches!(error, Error::Unreachable { .. }) && !inner.has_connected.get();
-        if !error.is_retriable() || is_bootstrap_failure || now >= self.deadline {
+        // Callers conclude from this error that the request is not served, so it must occur twice in a row.
+        let is_closed = matches!(error, Error::Disconnected { is_private: true, .. });
+        let is_unconfirmed = is_closed && !self.was_closed && !self.retry_for.is_zero();
+        self.was_closed = is_closed;
+        if !error.is_retriable()
+            || is_bootstrap_failure
+            || (now >= self.deadline && !is_unconfirmed)
+        {
             return Err(error);
         }
         if let Some(listener) = inner.retry_listener.get()
@@ -160,6 +170,18 @@ impl Cluster {
             retry_listener: OnceCell::new(),
         };
         Self { inner: Rc::new(inner) }
+    }
+
+    /// Returns a handle with its own connections. It knows the same brokers, and tries the connected ones first.
+    #[must_use]
+    pub fn fork(&self, retry_for: Duration) -> Self {
+        let mut options = ClusterOptions { retry_for, ..self.options().clone() };
+        let connections = self.inner.connections.borrow();
+        options.bootstrap.sort_by_key(|it| connections.get(it).is_none_or(Connection::is_closed));
+        let fork = Self::new(self.world().clone(), options);
+        fork.inner.metadata.borrow_mut().brokers.clone_from(&self.inner.metadata.borrow().brokers);
+        fork.inner.has_connected.set(self.inner.has_connected.get());
+        fork
     }
 
     /// Reports the duration of each request to `observer`.
@@ -299,6 +321,16 @@ impl Cluster {
     pub(crate) fn remember_topic(&self, name: &str, topic: TopicMetadata) {
         self.expire_topics();
         self.inner.metadata.borrow_mut().topics.insert(name.to_owned(), topic);
+    }
+
+    /// Reads a topic's metadata if it is cached, without copying its partitions.
+    pub(crate) fn with_cached_topic<T>(
+        &self,
+        name: &str,
+        read: impl FnOnce(&TopicMetadata) -> T,
+    ) -> Option<T> {
+        self.expire_topics();
+        self.inner.metadata.borrow().topics.get(name).map(read)
     }
 
     /// Caches the coordinator that has listed a group.

@@ -160,9 +160,37 @@ struct Pending {
     /// Monotonic time at which the record was queued.
     queued_at: Duration,
     caller: u64,
-    /// Whether it may share a batch only with records of the same caller.
-    is_isolated: bool,
+    /// Whether its batch was refused and split here.
+    ends_batch: bool,
     result_tx: oneshot::Sender<Result<Delivered, Error>>,
+}
+
+/// Narrows down the invalid records in the batches of [`Producer::for_request`].
+#[derive(Default)]
+struct Splits {
+    caller: u64,
+    count: usize,
+}
+
+impl Splits {
+    /// Each split costs requests, for which other callers wait.
+    const PER_CALLER: usize = 50;
+
+    /// Divides a refused batch between its callers, or else in halves. Returns whether it did.
+    fn divide(&mut self, batch: &mut [Pending]) -> bool {
+        let caller = batch[0].caller;
+        if batch.iter().all(|it| it.caller == caller) {
+            *self = Self { caller, count: if self.caller == caller { self.count + 1 } else { 1 } };
+            if caller == 0 || batch.len() == 1 || self.count > Self::PER_CALLER {
+                return false;
+            }
+            batch[batch.len() / 2 - 1].ends_batch = true;
+        }
+        for part in batch.chunk_by_mut(|a, b| a.caller == b.caller) {
+            part[part.len() - 1].ends_batch = true;
+        }
+        true
+    }
 }
 
 #[derive(Default)]
@@ -313,12 +341,15 @@ impl Producer {
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery, Error> {
         let inner = &self.inner;
         let options = &inner.options;
-        let topic = inner.topic(&record.topic).await?;
         let bytes = record.bytes();
+        let choose = |topic: &TopicMetadata| inner.partition(topic, &record, bytes);
+        let partition = match inner.cluster.with_cached_topic(&record.topic, choose) {
+            Some(partition) => partition?,
+            None => choose(&inner.topic(&record.topic).await?)?,
+        };
         while inner.buffered.get() > 0 && inner.buffered.get() + bytes > options.buffer_bytes {
             inner.progress.notified().await;
         }
-        let partition = inner.partition(&topic, &record, bytes)?;
         let timestamp = record.timestamp.unwrap_or_else(|| inner.cluster.world().clock.wall_ms());
         let (result_tx, result_rx) = oneshot::channel();
         let record =
@@ -332,7 +363,7 @@ impl Producer {
             bytes,
             queued_at,
             caller: self.caller,
-            is_isolated: false,
+            ends_batch: false,
             result_tx,
         });
         if !queue.is_draining {
@@ -389,7 +420,9 @@ impl Inner {
                 let rng = &self.cluster.world().rng;
                 let mut sticky = self.sticky.borrow_mut();
                 let sticky = sticky.entry(record.topic.clone()).or_default();
-                sticky.next(bytes, count, || rng.next_u64("client-partition")) as i32
+                let chosen = sticky.next(bytes, count, || rng.next_u64("client-partition")) as i32;
+                let mut candidates = topic.partitions.range(chosen..).chain(&topic.partitions);
+                candidates.find(|(_, it)| it.leader.is_some()).map_or(chosen, |(index, _)| *index)
             }
         };
         Ok(TopicPartition::new(&record.topic, index))
@@ -400,8 +433,9 @@ impl Inner {
         if !self.options.linger.is_zero() {
             self.cluster.world().clock.sleep(self.options.linger).await;
         }
+        let mut splits = Splits::default();
         loop {
-            let batch = self.take_batch(&partition);
+            let mut batch = self.take_batch(&partition);
             if batch.is_empty() {
                 return;
             }
@@ -413,12 +447,12 @@ impl Inner {
                 continue;
             }
             if matches!(code, Some(ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp))
-                && batch.iter().any(|it| it.caller != batch[0].caller)
+                && splits.divide(&mut batch)
             {
                 let mut queues = self.queues.borrow_mut();
                 let queue = queues.get_mut(&partition).expect("queues are never removed");
                 for pending in batch.into_iter().rev() {
-                    queue.pending.push_front(Pending { is_isolated: true, ..pending });
+                    queue.pending.push_front(pending);
                 }
                 continue;
             }
@@ -447,9 +481,7 @@ impl Inner {
         let mut batch: Vec<Pending> = Vec::new();
         let mut bytes = 0;
         while let Some(next) = queue.pending.front() {
-            if batch.first().is_some_and(|first| {
-                bytes + next.bytes > max_bytes || (first.is_isolated && first.caller != next.caller)
-            }) {
+            if batch.last().is_some_and(|last| last.ends_batch || bytes + next.bytes > max_bytes) {
                 break;
             }
             bytes += next.bytes;
@@ -618,14 +650,19 @@ impl Inner {
         partition: &TopicPartition,
         batch: Bytes,
     ) -> Result<(Option<i64>, Option<i64>), Error> {
-        let topic = self.cluster.topic(&partition.topic, false).await?;
-        let leader = topic.partitions.get(&partition.partition).and_then(|entry| entry.leader);
+        let route = |topic: &TopicMetadata| {
+            (topic.id, topic.partitions.get(&partition.partition).and_then(|it| it.leader))
+        };
+        let (topic_id, leader) = match self.cluster.with_cached_topic(&partition.topic, route) {
+            Some(route) => route,
+            None => route(&self.cluster.topic(&partition.topic, false).await?),
+        };
         let leader = leader
             .ok_or_else(|| Error::refused(partition.to_string(), ErrorCode::LeaderNotAvailable))?;
         let connection = self.cluster.broker(leader).await?;
         let max_version = match &self.transaction {
             Some(_) => TRANSACTION_V1_MAX_VERSION,
-            None if topic.id.is_zero() => TOPIC_ID_MIN_VERSION - 1,
+            None if topic_id.is_zero() => TOPIC_ID_MIN_VERSION - 1,
             None => i16::MAX,
         };
         let version = connection.version::<ProduceRequest>(max_version)?;
@@ -641,7 +678,7 @@ impl Inner {
             timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
             topic_data: vec![TopicProduceData {
                 name: Str::from(&partition.topic),
-                topic_id: topic.id,
+                topic_id,
                 partition_data: vec![data],
                 ..Default::default()
             }],

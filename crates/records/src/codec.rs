@@ -68,6 +68,11 @@ impl Part {
         may_be && self.split(record).is_some_and(|it| it.is_ok())
     }
 
+    /// The schema that this part of a record names.
+    pub fn schema_id(self, record: &ConsumedRecord) -> Option<SchemaId> {
+        self.split(record)?.ok().map(|(id, _)| id)
+    }
+
     fn split(
         self,
         record: &ConsumedRecord,
@@ -118,7 +123,7 @@ impl Encoder {
             return Ok(encoder);
         }
         for ((index, choice), setting) in
-            choices.iter().enumerate().zip(validation(admin, topic).await)
+            choices.iter().enumerate().zip(validation(admin, topic).await?)
         {
             let subject = match choice {
                 None => continue,
@@ -250,13 +255,13 @@ impl Decoder {
     /// Decodes one part of a record. Fails only if the registry does.
     pub async fn decode(&mut self, record: &ConsumedRecord, part: Part) -> Result<Decoded, Error> {
         let Some(framed) = part.split(record) else { return Ok(Decoded::Unchanged) };
-        let mut settings = self.validation(&record.topic, part).await;
+        let mut settings = self.validation(&record.topic, part).await?;
         let mut is_guessed = false;
         // The id in a dead letter belongs to the context of its source.
         if settings.origin != SubjectOrigin::Setting
             && let Some(source) = dead_letter::header::<String>(record, "topic")
         {
-            settings = self.validation(&source, part).await;
+            settings = self.validation(&source, part).await?;
             is_guessed = settings.origin == SubjectOrigin::Unknown;
         }
         let Validation { is_plain, subject, .. } = settings;
@@ -277,20 +282,20 @@ impl Decoder {
         })
     }
 
-    async fn validation(&mut self, topic: &str, part: Part) -> Validation {
+    async fn validation(&mut self, topic: &str, part: Part) -> Result<Validation, Error> {
         if !self.validations.contains_key(topic) {
             if self.validations.len() >= MAX_CACHED_TOPICS {
                 self.validations.clear();
             }
-            let settings = Box::pin(validation(&self.admin, topic)).await;
+            let settings = Box::pin(validation(&self.admin, topic)).await?;
             self.validations.insert(topic.to_owned(), settings);
         }
-        self.validations[topic][part as usize].clone()
+        Ok(self.validations[topic][part as usize].clone())
     }
 
     /// The context of a topic's schema ids, unless its settings cannot be read.
     pub(crate) async fn context(&mut self, topic: &str, part: Part) -> Option<String> {
-        let Validation { subject, origin, .. } = self.validation(topic, part).await;
+        let Validation { subject, origin, .. } = self.validation(topic, part).await.ok()?;
         (origin != SubjectOrigin::Unknown)
             .then(|| schemas::registry::split_subject(&subject).0.to_owned())
     }
@@ -365,12 +370,15 @@ struct Validation {
     origin: SubjectOrigin,
 }
 
-/// Reads a topic's schema settings for keys and values. Returns the defaults if the topic cannot be
-/// described.
-async fn validation(admin: &Admin, topic: &str) -> [Validation; 2] {
+/// Reads a topic's schema settings for keys and values. Returns the defaults if the brokers refuse
+/// to describe it.
+async fn validation(admin: &Admin, topic: &str) -> Result<[Validation; 2], Error> {
     let resource = ConfigResource::Topic(topic.into());
-    let settings = admin.describe_configs(&resource, false).await.unwrap_or_default();
-    ["key", "value"].map(|part| {
+    let settings = match admin.describe_configs(&resource, false).await {
+        Err(error) if error.is_retriable() && error.code().is_none() => return Err(error.into()),
+        settings => settings.unwrap_or_default(),
+    };
+    Ok(["key", "value"].map(|part| {
         let setting = |name| {
             let entry = settings.get(&format!("klamm.schema.{part}.{name}"));
             entry.and_then(|it| it.value.clone()).filter(|it| !it.is_empty())
@@ -384,7 +392,7 @@ async fn validation(admin: &Admin, topic: &str) -> [Validation; 2] {
             },
             subject: setting("subject").unwrap_or_else(|| format!("{topic}-{part}")),
         }
-    })
+    }))
 }
 
 /// Parses a schema that the registry returned.

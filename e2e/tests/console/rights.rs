@@ -55,7 +55,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ("POST /ui/topic/delete", "name=X&id=ID", "topic delete X"),
 ];
 
-fn basic(user: &str, password: &str) -> String {
+pub(super) fn basic(user: &str, password: &str) -> String {
     format!("Authorization: Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }
 

@@ -1,7 +1,10 @@
 //! What services and proxies rely on.
 
+use anyhow::Context;
+use e2e::security::PASSWORD;
 use serde_json::{Value, json};
 
+use super::rights::basic;
 use super::*;
 
 fn post(console: &Console, topic: &str, format: &str, body: &str) -> Result<Value> {
@@ -136,5 +139,159 @@ fn changes_that_can_lose_records_say_so_and_a_refused_request_changes_nothing() 
     assert_eq!(post(&console, "state", "avro", &body)?["error_code"], 422);
     assert!(!cluster.run_klamm("schema list")?.contains("state"));
     assert_eq!(cluster.run_klamm("consume state -e -f %s")?, "12");
+    Ok(())
+}
+
+#[test]
+fn only_the_invalid_record_of_a_request_fails() -> Result<()> {
+    let (cluster, console) = open_console("")?;
+    cluster.run_klamm("topic create state -c cleanup.policy=compact")?;
+    let records: Value =
+        (0..6).map(|it| json!({ "key": (it != 2).then_some(it), "value": it })).collect();
+    let response = post(&console, "state", "json", &json!({ "records": records }).to_string())?;
+    assert_eq!(response["offsets"][2]["error_code"], 422, "{response}");
+    assert_eq!(cluster.run_klamm("consume state -e -f %s")?, "01345");
+    Ok(())
+}
+
+#[test]
+fn a_start_that_would_skip_records_is_corrected_or_reported() -> Result<()> {
+    let (cluster, console) = open_console("")?;
+    cluster.run_klamm("topic create orders -p 2")?;
+    cluster.write_to_each("orders", 5)?;
+    cluster.commit("billing", "orders", &[5])?;
+    let page = get_json(&console, "/topics/orders/records?group=billing&from=end")?;
+    assert_eq!(page["records"][0]["partition"], 1, "{page}");
+    cluster.run_klamm("topic trim orders --before 3")?;
+    assert_eq!(get_json(&console, "/topics/orders/records?from=1")?["gaps"][0]["count"], 2);
+    cluster.commit("billing", "orders", &[5, 1])?;
+    let (status, refusal) = console.send("GET /topics/orders/records?group=billing", &[], "")?;
+    assert!(status == 416 && refusal.contains("~0-5~") && refusal.contains("~1-3`"), "{refusal}");
+    assert_eq!(console.send("GET /topics/orders/records?from=6", &[], "")?.0, 416);
+    Ok(())
+}
+
+#[test]
+fn a_position_beyond_the_end_of_its_epoch_is_refused_with_a_way_forward() -> Result<()> {
+    let (mut cluster, console) = open_console("")?;
+    cluster.run_klamm("topic create orders")?;
+    cluster.produce("orders", "kept\n")?;
+    let page = get_json(&console, "/topics/orders/records")?;
+    let valid = page["cursor"].as_str().context("no cursor")?;
+    cluster.kill(1)?;
+    cluster.start_broker(1)?;
+    cluster.wait_until_ready(1)?;
+    cluster.produce("orders", "a\nb\nc\n")?;
+    let read = |query: &str| -> Result<Value> {
+        Ok(serde_json::from_str(
+            &console.send(&format!("GET /topics/orders/records?{query}"), &[], "")?.1,
+        )?)
+    };
+    assert_eq!(read(&format!("cursor={valid}"))?["records"][0]["value"], "a");
+    // A reader has this cursor if the former leader had two more records.
+    let lost = format!("{}3", valid.strip_suffix('1').context("another offset")?);
+    let commit = json!({ "group": "billing", "cursor": lost }).to_string();
+    console.send("POST /topics/orders/commits", &["Content-Type: application/json"], &commit)?;
+    for query in [&format!("cursor={lost}"), "group=billing"] {
+        let refusal = read(query)?;
+        assert_eq!(refusal["error_code"], 416, "{refusal}");
+        let cursor =
+            refusal["hint"].as_str().and_then(|it| it.split('`').nth(1)).context("no hint")?;
+        assert_eq!(read(&format!("cursor={cursor}"))?["records"][0]["value"], "a");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_confirmation_does_not_apply_to_a_successor_of_the_same_name() -> Result<()> {
+    let (cluster, console) = open_console("")?;
+    let create = || {
+        cluster.run_klamm("topic create orders")?;
+        cluster.open_transaction("payments", "orders")
+    };
+    create()?;
+    for (action, form) in [
+        ("transaction/abort", "id=payments"),
+        ("topic/configure", "name=orders&key=retention.ms&value=1h"),
+        ("topic/grow", "name=orders&partitions=2"),
+    ] {
+        let send = |form: &str| console.send(&format!("POST /ui/{action}"), &[FORM], form);
+        let (_, question) = send(form)?;
+        let pinned =
+            question.split(r#"\""#).skip_while(|it| *it != "pinned").nth(2).unwrap_or_default();
+        cluster.run_klamm("topic delete orders --yes")?;
+        create()?;
+        assert_eq!(send(&format!("{form}&confirmed=true&pinned={pinned}"))?.0, 409, "{question}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_record_with_too_many_headers_is_named_instead_of_decoded() -> Result<()> {
+    let (cluster, console) = open_console("")?;
+    cluster.run_klamm("topic create orders")?;
+    let headers: Value = (0..10_001).map(|it| (it.to_string(), "")).collect();
+    cluster.produce("orders --json", &json!({ "value": "a", "headers": headers }).to_string())?;
+    assert!(get(&console, "/ui/records?topic=orders")?.contains("more headers"));
+    Ok(())
+}
+
+#[test]
+fn unfinished_uploads_leave_room_for_small_requests() -> Result<()> {
+    use std::io::Write;
+    let (cluster, console) = open_console("")?;
+    cluster.run_klamm("topic create orders")?;
+    let mut uploads = Vec::new();
+    for _ in 0..6 {
+        let mut upload = std::net::TcpStream::connect(console.address)?;
+        upload.write_all(
+            b"POST /topics/orders HTTP/1.1\r\nHost: localhost\r\nContent-Length: 8388608\r\n\r\n",
+        )?;
+        upload.write_all(&vec![b' '; (8 << 20) - 1])?;
+        uploads.push(upload);
+    }
+    for offset in 0..5 {
+        let response = post(&console, "orders", "json", r#"{"records": [{"value": 1}]}"#)?;
+        assert_eq!(response["offsets"][0]["offset"], offset, "{response}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_denied_schema_leaves_the_other_records_decoded() -> Result<()> {
+    let broker = secured_broker()?;
+    broker.administer("topic create orders other")?;
+    broker.administer("acl add --user alice --topic orders --operation Read")?;
+    let console = console_with_login(&broker, "")?;
+    let post = |topic: &str, format: &str, body: Value| {
+        let media_type = format!("Content-Type: application/vnd.kafka.{format}.v2+json");
+        console.send(
+            &format!("POST /topics/{topic}"),
+            &[&media_type, &basic("admin", PASSWORD)],
+            &body.to_string(),
+        )
+    };
+    post("other", "avro", json!({ "value_schema": "\"long\"", "records": [{ "value": 1 }] }))?;
+    post("orders", "text", json!({ "records": [{ "value": "\0\0\0\0\x01\x02" }] }))?;
+    post("orders", "avro", json!({ "value_schema": "\"int\"", "records": [{ "value": 7 }] }))?;
+    let (_, page) =
+        console.send("GET /topics/orders/records?decode=true", &[&basic("alice", PASSWORD)], "")?;
+    assert!(page.contains("denied") && page.contains(r#""value":"7""#), "{page}");
+    Ok(())
+}
+
+#[test]
+fn a_resent_record_keeps_its_meaning_or_is_refused() -> Result<()> {
+    let (cluster, console) = open_console("")?;
+    cluster.run_klamm("topic create old -c klamm.schema.value.subject=:.old:a")?;
+    cluster.run_klamm("topic create new")?;
+    post(&console, "old", "jsonschema", r#"{"value_schema": "{}", "records": [{"value": {}}]}"#)?;
+    cluster.produce("old", "\0\0\0\0\x01{\"a\": 1}\n")?;
+    for (fields, expected) in [("offset=1&destination=old", 200), ("offset=0&destination=new", 422)]
+    {
+        let form = format!("topic=old&partition=0&confirmed=true&value={{}}&{fields}");
+        let (status, body) = console.send("POST /ui/record/resend", &[FORM], &form)?;
+        assert_eq!(status, expected, "{body}");
+    }
     Ok(())
 }

@@ -15,9 +15,10 @@ use records::codec::Part;
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::format::is_unprintable;
 use super::search;
 use crate::api::record_json;
-use crate::context::{Console, Context};
+use crate::context::Context;
 use crate::http::{self, Response, local};
 use crate::pages::widgets::{hidden, select, utc};
 use crate::problem::{Problem, Result};
@@ -53,7 +54,6 @@ struct Export {
     /// Gaps that are only of transactions that began after the request.
     later: Vec<Gap>,
     failure: Option<Problem>,
-    console: Rc<Console>,
     session: Rc<Session>,
     _stream: OwnedSemaphorePermit,
 }
@@ -91,7 +91,7 @@ impl Export {
             true => format!("{},,,,{},\r\n", gap.partition, csv_field(&format!("Left out: {gap}"))),
             false => format!("{}\n", json!({ "gap": gap.to_json() })),
         });
-        Ok(self.console.memory.track(records.chain(gaps).collect()))
+        Ok(records.chain(gaps).collect::<String>().into())
     }
 }
 
@@ -141,7 +141,6 @@ pub(crate) async fn export(ctx: &Context) -> Result<Response> {
         may_be_partial: request.flag("partial")?,
         later,
         failure: None,
-        console: Rc::clone(&ctx.console),
         session: Rc::clone(&ctx.session),
         _stream: ctx.console.admit_stream()?,
     });
@@ -176,12 +175,7 @@ pub(crate) async fn export(ctx: &Context) -> Result<Response> {
 fn csv_line(found: &Found) -> String {
     let record = &found.record;
     // As in PostgreSQL's CSV, null is an empty field without quotes.
-    let [key, value] = Part::ALL.map(|part| {
-        let binary = |data| format!("base64:{}", BASE64_STANDARD.encode(data));
-        part.of(record)
-            .map(|data| str::from_utf8(data).map_or_else(|_| binary(data), csv_field))
-            .unwrap_or_default()
-    });
+    let [key, value] = Part::ALL.map(|part| part.of(record).map(csv_data).unwrap_or_default());
     let headers = csv_field(&record_json(found)["headers"].to_string());
     format!(
         "{},{},{},{key},{value},{headers}\r\n",
@@ -189,6 +183,13 @@ fn csv_line(found: &Found) -> String {
         record.offset,
         utc(record.timestamp)
     )
+}
+
+fn csv_data(data: &[u8]) -> String {
+    match str::from_utf8(data) {
+        Ok(text) if !text.contains(|it| is_unprintable(it) && it != '\x1b') => csv_field(text),
+        _ => format!("base64:{}", BASE64_STANDARD.encode(data)),
+    }
 }
 
 /// Quotes a field. One that a spreadsheet would run as a formula gets an apostrophe first.
@@ -203,6 +204,11 @@ fn csv_field(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_long_is_binary() {
+        assert_eq!(csv_data(&42i64.to_be_bytes()), "base64:AAAAAAAAACo=");
+    }
 
     #[test]
     fn a_field_never_starts_a_formula() {

@@ -46,10 +46,29 @@ impl Editable {
                 Problem::invalid("expected bytes in hexadecimal, separated by spaces")
             });
         }
-        Ok(Some(
-            if self.text.contains("\r\n") { after.replace('\n', "\r\n") } else { after }.into(),
-        ))
+        let breaks = line_breaks(&self.text);
+        if breaks.len() != after.matches('\n').count() && breaks.iter().any(|it| *it != breaks[0]) {
+            return Err(Problem::invalid(
+                "this text has several kinds of line break, so its number of lines must stay the same",
+            ));
+        }
+        let mut breaks = breaks.into_iter().cycle();
+        let lines = after.split_inclusive('\n').flat_map(|line| match line.strip_suffix('\n') {
+            Some(line) => [line, breaks.next().unwrap_or("\n")],
+            None => [line, ""],
+        });
+        Ok(Some(lines.collect::<String>().into()))
     }
+}
+
+fn line_breaks(mut text: &str) -> Vec<&str> {
+    let mut breaks = Vec::new();
+    while let Some(start) = text.find(['\r', '\n']) {
+        let end = start + if text[start..].starts_with("\r\n") { 2 } else { 1 };
+        breaks.push(&text[start..end]);
+        text = &text[end..];
+    }
+    breaks
 }
 
 /// A header as one line. One that does not fit a line can only be kept or removed.
@@ -93,6 +112,7 @@ pub(crate) async fn resend(ctx: &Context) -> Result<Outcome> {
             None => {}
         }
     }
+    check_destination(ctx, &stored, &found, &record.topic).await?;
     if record.key == stored.key && record.topic == stored.topic {
         record.partition.get_or_insert(stored.partition);
     }
@@ -102,7 +122,7 @@ pub(crate) async fn resend(ctx: &Context) -> Result<Outcome> {
     {
         let consequence = html! { p {
             strong.name { (record.topic) } " is compacted, or you may not read its settings. Compaction keeps only a key's last record, so this one "
-            "replaces any newer value, and brings back a deleted key."
+            "replaces any newer value in its partition, and brings back a deleted key."
         } };
         return Ok(ask(
             ctx,
@@ -113,6 +133,30 @@ pub(crate) async fn resend(ctx: &Context) -> Result<Outcome> {
         ));
     }
     Ok(Outcome::Notice(send(ctx, record).await?))
+}
+
+/// Fails if the record's schema ids mean something else in `topic`.
+async fn check_destination(
+    ctx: &Context,
+    stored: &ConsumedRecord,
+    found: &Found,
+    topic: &str,
+) -> Result<()> {
+    if topic == stored.topic {
+        return Ok(());
+    }
+    let decoded = found.schemas.each_ref().map(|it| matches!(it, Some(Ok(_))));
+    let mut moved = ConsumedRecord { topic: topic.to_owned(), ..stored.clone() };
+    // A dead letter's headers would select the context of its source.
+    moved.headers.retain(|(name, _)| Part::ALL.iter().any(|part| name == part.header()));
+    let moved = Decoding::new(ctx.admin(), decoded).decode(moved).await?;
+    match Part::ALL.into_iter().find(|part| part.of(&moved.record) != part.of(&found.record)) {
+        Some(part) => Err(Problem::invalid(format_args!(
+            "the schema context of {topic} does not have the schema of this {} under its id; hint: copy the JSON, and use Produce there",
+            part.name()
+        ))),
+        None => Ok(()),
+    }
 }
 
 async fn may_be_compacted(ctx: &Context, topic: &str) -> Result<bool> {
@@ -158,9 +202,13 @@ async fn encode(
     let edited: Result<Bytes> = apply(json);
     let original = apply(Bytes::copy_from_slice(part.of(&found.record).unwrap_or_default()));
     let stored = part.of(stored).unwrap_or_default();
-    // A shorter result has lost fields that the schema does not describe.
+    let is_json = |it: &[u8]| {
+        it.get(PREFIX_BYTES - 1..).is_some_and(|it| records::json::validate(it).is_ok())
+    };
+    // Unless it is JSON, a shorter result has lost fields that the schema does not describe.
     if original.is_ok_and(|it| {
-        it.get(..PREFIX_BYTES) == stored.get(..PREFIX_BYTES) && it.len() >= stored.len()
+        it.get(..PREFIX_BYTES) == stored.get(..PREFIX_BYTES)
+            && (it.len() >= stored.len() || is_json(stored))
     }) {
         edited
     } else {
@@ -198,6 +246,7 @@ pub(crate) async fn delete_key(ctx: &Context) -> Result<Outcome> {
         let consequence = html! {
             p { "This appends a record with a null value and the key " (show::preview(found.record.key.as_deref())) " to partition " (found.record.partition) "." }
             p { "Consumers get it too. The key's records are removed only if the topic is compacted, at its next compaction." }
+            p { "Its records in other partitions stay. It can have some if the topic has grown, so search for the key afterwards." }
         };
         return Ok(ask(ctx, "Delete the key?", &consequence, "Delete the key", &[]));
     }
@@ -211,4 +260,19 @@ pub(crate) async fn delete_key(ctx: &Context) -> Result<Outcome> {
         ..ProducerRecord::default()
     };
     Ok(Outcome::Notice(send(ctx, tombstone).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edit_keeps_the_line_breaks() {
+        let edit = |text: &str, submitted| {
+            Editable { text: text.to_owned(), is_hex: false }.edited(submitted)
+        };
+        assert_eq!(edit("a\rb", "a\r\nc\r\nd").unwrap().unwrap(), "a\rc\rd");
+        assert_eq!(edit("a\r\nb\nc", "a\nb\nd").unwrap().unwrap(), "a\r\nb\nd");
+        assert!(edit("a\r\nb\nc", "a\nd").is_err());
+    }
 }

@@ -12,6 +12,8 @@ use wire::{FetchRequest, Records, Uuid};
 use super::{AbortedTransactions, BatchDecoder, ConsumedRecord, Isolation, TOPIC_ID_MIN_VERSION};
 use crate::{Cluster, Error, TopicPartition};
 
+pub(super) const RECORD_HEADERS_MAX: usize = 10_000;
+
 /// A batch as the broker stores it.
 pub struct StoredBatch {
     /// Its header.
@@ -25,7 +27,8 @@ impl StoredBatch {
     /// Decodes the records.
     ///
     /// # Errors
-    /// If the batch is corrupt, or decompresses to more than `output_max` bytes.
+    /// If the batch is corrupt, its content or its list of headers takes more than `output_max` bytes, or a
+    /// record has more than 10,000 headers.
     pub fn records(
         &self,
         partition: &TopicPartition,
@@ -37,6 +40,7 @@ impl StoredBatch {
             next_offset: 0,
             aborted: AbortedTransactions::new(&[]),
             limits: Limits { output_max },
+            headers_left: Some(output_max / size_of::<(Bytes, Option<Bytes>)>()),
             records: &mut records,
         };
         for batch in Batches::new(&self.bytes).flatten() {
@@ -115,6 +119,10 @@ impl BatchFetch<'_> {
         let timeout = cluster.options().request_timeout.saturating_add(self.max_wait);
         let response = connection.send_with_version(&request, version, timeout).await?;
         Error::check(response.error_code, || format!("a fetch from broker {leader}"), None)?;
+        // The broker would not read another request before then, so that one could time out.
+        if let Ok(ms @ 1..) = u64::try_from(response.throttle_time_ms) {
+            cluster.world().clock.sleep(Duration::from_millis(ms)).await;
+        }
         let offsets: BTreeMap<_, _> =
             self.wanted.iter().map(|it| (it.partition, it.offset)).collect();
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
@@ -138,6 +146,7 @@ impl BatchFetch<'_> {
             next_offset: 0,
             aborted: AbortedTransactions::new(&aborted),
             limits: Limits::default(),
+            headers_left: None,
             records: &mut Vec::new(),
         };
         let mut batches = Vec::new();

@@ -412,6 +412,7 @@ pub(crate) fn decode_batches(
 ) -> Result<i64, Error> {
     let initial_len = records.len();
     let mut decoder = BatchDecoder {
+        headers_left: None,
         partition,
         next_offset: next,
         aborted: AbortedTransactions::new(aborted),
@@ -442,6 +443,8 @@ struct BatchDecoder<'a> {
     next_offset: i64,
     aborted: AbortedTransactions<'a>,
     limits: Limits,
+    /// How many more headers may be decoded, if that is limited.
+    headers_left: Option<usize>,
     records: &'a mut Vec<ConsumedRecord>,
 }
 
@@ -472,6 +475,13 @@ impl BatchDecoder<'_> {
                 let record = record.map_err(|error| error.to_string())?;
                 if record.offset < self.next_offset {
                     continue;
+                }
+                if let Some(left) = &mut self.headers_left {
+                    let count = record.headers().count();
+                    if count > batches::RECORD_HEADERS_MAX.min(*left) {
+                        return Err("it has more headers than this reader allows".to_owned());
+                    }
+                    *left -= count;
                 }
                 let to_bytes = |slice: &[u8]| shared_slice(&buffer, decompressed.bytes(), slice);
                 self.records.push(ConsumedRecord {

@@ -86,7 +86,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn holds_for_number(&mut self, test: &Test, number: i64) -> bool {
-        self.holds(test, Some(number.to_string().as_bytes()))
+        self.holds_for_value(test, number.to_string().as_bytes())
     }
 
     fn holds_in_json(&mut self, part: Part, data: &[u8], path: &[Step], test: &Test) -> bool {
@@ -108,23 +108,33 @@ impl<'a> Evaluation<'a> {
 
     /// Returns `None` if nothing is at the path. An array stands for any of its elements.
     fn holds_at(&mut self, value: &[u8], path: &[Step], test: &Test) -> Option<bool> {
-        let is_array = value.trim_ascii_start().starts_with(b"[");
         let Some((step, rest)) = path.split_first() else {
-            if is_array && !matches!(test, Test::Compare(_, Literal::Null)) {
-                let is_about_text =
-                    !matches!(test, Test::Compare(_, Literal::Number(_) | Literal::Time(..)));
-                return Some(
-                    json::elements(value).any(|it| self.holds_for_value(test, it))
-                        || (is_about_text && self.holds_for_value(test, value)),
-                );
-            }
-            return Some(self.holds_for_value(test, value));
+            return Some(self.holds_for_field(test, value));
         };
+        if let Some(embedded) =
+            json::string(value).filter(|it| matches!(it.first(), Some(b'{' | b'[')))
+        {
+            return self.holds_at(&embedded, path, test);
+        }
         match step {
-            Step::Member(name) if is_array => json::elements(value)
-                .filter_map(|it| self.holds_at(json::member(it, name)?, rest, test))
-                .max(),
-            Step::Member(name) => self.holds_at(json::member(value, name)?, rest, test),
+            Step::Member(name) if value.trim_ascii_start().starts_with(b"[") => {
+                let results = json::elements(value)
+                    .filter_map(|it| self.holds_at(json::member(it, name)?, rest, test));
+                let result = results.max();
+                if result.is_none() && ["length", "size"].contains(&&**name) {
+                    self.doubt.get_or_insert(Doubt::ArrayLength);
+                }
+                result
+            }
+            Step::Member(name) => {
+                if let Some(member) = json::member(value, name) {
+                    return self.holds_at(member, rest, test);
+                }
+                if self.holds_at(json::member(only_member(value)?, name)?, rest, test)? {
+                    self.doubt.get_or_insert(Doubt::Wrapped);
+                }
+                None
+            }
             Step::Element(index) => self.holds_at(json::elements(value).nth(*index)?, rest, test),
             Step::AnyElement => {
                 json::elements(value).filter_map(|it| self.holds_at(it, rest, test)).max()
@@ -132,16 +142,49 @@ impl<'a> Evaluation<'a> {
         }
     }
 
+    fn holds_for_field(&mut self, test: &Test, value: &[u8]) -> bool {
+        if let Test::AnyOf(tests) = test {
+            return tests.iter().any(|test| self.holds_for_field(test, value));
+        }
+        if value.starts_with(b"[") && !matches!(test, Test::Compare(_, Literal::Null)) {
+            let is_about_text =
+                !matches!(test, Test::Compare(_, Literal::Number(_) | Literal::Time(..)));
+            return json::elements(value).any(|it| self.holds_for_value(test, it))
+                || (is_about_text && self.holds_for_value(test, value));
+        }
+        let holds = self.holds_for_value(test, value);
+        if !holds && only_member(value).is_some_and(|it| self.holds_for_value(test, it)) {
+            self.doubt.get_or_insert(Doubt::Wrapped);
+        }
+        holds
+    }
+
     /// Tests a string without its quotes, and any other JSON value as it is written.
     fn holds_for_value(&mut self, test: &Test, value: &[u8]) -> bool {
-        self.holds(test, json::string(value).as_deref().or((value != b"null").then_some(value)))
+        if let Test::Compare(accepted, Literal::Text(text)) = test
+            && *accepted != [Ordering::Equal]
+            && let [Some(found), Some(wanted)] = [value, text.as_bytes()].map(Number::parse)
+        {
+            return accepted.contains(&found.compare(&wanted));
+        }
+        let string = json::string(value);
+        // Users also paste a string with its escapes.
+        let may_be_pasted = matches!(string, Some(Cow::Owned(_)))
+            && match test {
+                Test::Compare([Ordering::Equal], Literal::Text(_)) => true,
+                Test::Contains(text) => text.needle().contains(&b'\\'),
+                _ => false,
+            };
+        self.holds(test, string.as_deref().or((value != b"null").then_some(value)))
+            || (may_be_pasted && self.holds(test, Some(&value[1..value.len() - 1])))
     }
 
     /// `content` is `None` for a field that is null or missing.
     fn holds(&mut self, test: &Test, content: Option<&[u8]>) -> bool {
-        let Some(content) = content else { return matches!(test, Test::Compare(_, Literal::Null)) };
+        let Some(content) = content else { return test.accepts_null() };
         match test {
             Test::Exists => true,
+            Test::AnyOf(tests) => tests.iter().any(|test| self.holds(test, Some(content))),
             Test::Compare(_, Literal::Null) => false,
             Test::Compare(accepted, Literal::Text(text)) => {
                 let is_uuid = text.len() == UUID_LENGTH
@@ -153,7 +196,13 @@ impl<'a> Evaluation<'a> {
                 })
             }
             Test::Compare(accepted, Literal::Number(number)) => {
-                let binary = || Number::parse(binary_integer(content)?.to_string().as_bytes());
+                // Short text has the size of an integer too, but hardly the value that is asked for.
+                let may_be_integer = || *accepted == [Ordering::Equal] || is_binary(content);
+                let binary = || {
+                    Number::parse(
+                        big_endian(content).filter(|_| may_be_integer())?.to_string().as_bytes(),
+                    )
+                };
                 match Number::parse(content).or_else(binary) {
                     Some(found) => accepted.contains(&found.compare(number)),
                     None => self.other_type(accepted, "number"),
@@ -171,9 +220,10 @@ impl<'a> Evaluation<'a> {
                     .get(..DATE_LENGTH)
                     .is_some_and(|it| it.contains('-') && parse_date_time(it).is_some());
                 match time_of(&content) {
-                    found if has_date && (found.is_none() || text.len() == DATE_LENGTH) => {
-                        accepted.contains(&(*content).cmp(text))
+                    _ if has_date && text.len() == DATE_LENGTH => {
+                        accepted.contains(&content[..DATE_LENGTH].cmp(text))
                     }
+                    None if has_date => accepted.contains(&(*content).cmp(text)),
                     Some(ms) => compares_in_time(ms, accepted, time),
                     None if Number::parse(content.as_bytes()).is_some() => {
                         self.doubt.get_or_insert(Doubt::OtherType("time"));
@@ -202,11 +252,25 @@ impl<'a> Evaluation<'a> {
     }
 }
 
+/// The value of an object's one member, which is how a branch of an Avro union is written.
+fn only_member(object: &[u8]) -> Option<&[u8]> {
+    let mut members = json::members(object);
+    let (_, value) = members.next()?;
+    members.next().is_none().then_some(value)
+}
+
+fn is_binary(content: &[u8]) -> bool {
+    str::from_utf8(content).is_err() || content.iter().any(u8::is_ascii_control)
+}
+
+/// Reads four or eight bytes as Kafka's `Integer` or `Long`.
+fn big_endian(content: &[u8]) -> Option<i64> {
+    let integer = |_| content.try_into().map(|it| i32::from_be_bytes(it).into());
+    content.try_into().map(i64::from_be_bytes).or_else(integer).ok()
+}
+
 fn compares_in_time(ms: i64, accepted: &[Ordering], time: &Range<i64>) -> bool {
-    match accepted {
-        [Ordering::Equal] => time.contains(&ms),
-        _ => accepted.contains(&ms.cmp(&time.start)),
-    }
+    accepted.contains(&if time.contains(&ms) { Ordering::Equal } else { ms.cmp(&time.start) })
 }
 
 /// Reads a date, or a number whose size tells its unit: days, seconds or their fractions since 1970, or YYYYMMDD.
@@ -248,17 +312,17 @@ fn mentions(content: &[u8], text: &Finder<'_>) -> bool {
         text.needle().contains(&separator)
             && text.needle().iter().all(|it| it.is_ascii_hexdigit() || *it == separator)
     };
-    let is_binary = || {
-        content.len() <= HEX_BYTES_MAX
-            && (str::from_utf8(content).is_err() || content.iter().any(u8::is_ascii_control))
-    };
     is_in(content)
         || (content.contains(&0x1b)
             && is_in(shown::without_colors(&String::from_utf8_lossy(content)).as_bytes()))
-        || (is_spaced(b' ') && is_binary() && is_in(shown::hex(content, " ").as_bytes()))
+        || (is_spaced(b' ')
+            && content.len() <= HEX_BYTES_MAX
+            && is_binary(content)
+            && is_in(shown::hex(content, " ").as_bytes()))
         || (text.needle().len() == UUID_LENGTH
             && is_spaced(b'-')
             && shown::uuid(content).is_some_and(|it| is_in(it.as_bytes())))
         || unescaped(content).is_some_and(|it| is_in(&it))
         || binary_integer(content).is_some_and(|it| is_in(it.to_string().as_bytes()))
+        || big_endian(content).is_some_and(|it| it.to_string().as_bytes() == text.needle())
 }

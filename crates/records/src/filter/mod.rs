@@ -40,6 +40,14 @@ pub enum Doubt {
     /// The filter orders it against a number or a time.
     #[error("a field is not a {0}")]
     OtherType(&'static str),
+    /// The path lacks one step.
+    #[error("a field matches one level deeper, as in an Avro union; add that level to the path")]
+    Wrapped,
+    /// The path treats an array as an object.
+    #[error(
+        "an array has no field with its length; test an element, as in `value.items[0] exists`"
+    )]
+    ArrayLength,
 }
 
 /// A parsed filter.
@@ -80,6 +88,17 @@ enum Test {
     Compare(&'static [Ordering], Literal),
     Contains(Box<Finder<'static>>),
     Matches(Box<Re2>),
+    /// A list of comparisons, for which a field in JSON is looked up once.
+    AnyOf(Vec<Test>),
+}
+
+impl Test {
+    fn accepts_null(&self) -> bool {
+        match self {
+            Self::AnyOf(tests) => tests.iter().any(Self::accepts_null),
+            test => matches!(test, Self::Compare(_, Literal::Null)),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -197,6 +216,8 @@ mod tests {
     #[test]
     fn untidy_values_match_or_leave_a_doubt() {
         use Verdict::{Match, NoMatch, Unsure};
+        const THAT_DAY: &str =
+            "value.at = 2020-01-01 and value.at <= 2020-01-01 and not value.at > 2020-01-01";
         const LATER: &str = "value.at > '2020-01-01T00:00:00Z'";
         for (value, filter, expected) in [
             (r#"{"at":1790000000000}"#, LATER, Match),
@@ -210,6 +231,15 @@ mod tests {
                 NoMatch,
             ),
             ("\u{feff}{\"a\":NaN,\"b\":[1,2]}", "value.b = 2", Match),
+            (r#"{"at":"2020-01-01T10:00:00Z"}"#, THAT_DAY, Match),
+            (r#"{"at":1577872800000}"#, THAT_DAY, Match),
+            ("\x11\0\0\0\0\0\0\0", "value = 1224979098644774912 and '1224979098644774912'", Match),
+            (r#"{"pay":{"Cash":{"n":8}}}"#, "value.pay.n = 8", Unsure(Doubt::Wrapped)),
+            (r#"{"n":{"long":2}}"#, "value.n in (1, 2)", Unsure(Doubt::Wrapped)),
+            (r#"{"n":99}"#, "value.n < '100' and offset < '100' and value.m in (1, null)", Match),
+            (r#"{"after":"{\"id\":5}"}"#, "value.after.id = 5", Match),
+            (r#"{"tags":["a"]}"#, "value.tags.length > 0", Unsure(Doubt::ArrayLength)),
+            (r#"{"m":"a\nb"}"#, r"value.m = 'a\nb'", Match),
             (r#"{"at":20000}"#, LATER, Match),
             (r#"{"at":2026}"#, LATER, Unsure(Doubt::OtherType("time"))),
             (r#"{"at":201911}"#, LATER, Unsure(Doubt::OtherType("time"))),
@@ -252,6 +282,7 @@ mod tests {
             ("key = 'a' key", "at character 11: expected `and`"),
             ("value.a > null", "only = and !="),
             ("key matches '('", "regular expression"),
+            ("timestamp > 1790000000", "milliseconds"),
             ("timestamp > 'yesterday'", "invalid time"),
             (&"(".repeat(100), "nested"),
             (&"a".repeat(5000), "4096"),

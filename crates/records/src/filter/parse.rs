@@ -21,6 +21,7 @@ use crate::position::{parse_date_time, parse_time};
 const BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 16;
 const STEPS_MAX: usize = 128;
+const EPOCH_SECONDS_DIGITS: i64 = 10;
 const PATTERN_SIZE_LIMITS: [usize; 1] = [64 << 10];
 /// Longer operators come before their prefixes. `!=` is the negation of `=`.
 const OPERATORS: [(&str, &[Ordering]); 7] = [
@@ -184,13 +185,16 @@ impl<'a> Parser<'a> {
         let (_, close) = brackets.ok_or_else(|| self.expected("a list, as in (1, 2)"))?;
         let mut tests = Vec::new();
         while tests.is_empty() || self.symbol(",") {
-            tests.push(Expression::Test(field.clone(), self.comparison(&[Equal], field)?));
+            tests.push(self.comparison(&[Equal], field)?);
         }
-        if self.symbol(close) {
-            Ok(Expression::Any(tests))
-        } else {
-            Err(self.expected(&format!("`,` or `{close}`")))
+        if !self.symbol(close) {
+            return Err(self.expected(&format!("`,` or `{close}`")));
         }
+        let expression = |test| Expression::Test(field.clone(), test);
+        Ok(match field {
+            Field::Part(..) => expression(Test::AnyOf(tests)),
+            _ => Expression::Any(tests.into_iter().map(expression).collect()),
+        })
     }
 
     fn field(&mut self) -> Result<Field> {
@@ -270,6 +274,11 @@ impl<'a> Parser<'a> {
         match (self.literal()?, field) {
             (Literal::Null, _) if accepted != [Equal] => {
                 Err("only = and != compare with null".to_owned())
+            }
+            (Literal::Number(number), Field::Timestamp)
+                if number.whole_digits() == EPOCH_SECONDS_DIGITS =>
+            {
+                Err("a timestamp is in milliseconds, and this number looks like seconds".to_owned())
             }
             (Literal::Text(time), Field::Timestamp) => {
                 let number = Number::parse(parse_time(&time)?.to_string().as_bytes());

@@ -1,5 +1,6 @@
 //! Lists partition offsets, and reads and writes the committed offsets of groups.
 
+mod epochs;
 mod groups;
 
 use std::collections::{BTreeMap, BTreeSet};
