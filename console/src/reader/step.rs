@@ -19,6 +19,8 @@ use crate::problem::{Problem, Result};
 
 /// How long a step starts new rounds, and how long it examines the batches of one.
 const STEP_TIME: Duration = Duration::from_secs(1);
+/// How long it stays in one batch. The next step has to decompress that batch again.
+const BATCH_TIME: Duration = Duration::from_secs(5);
 /// A fetch is empty while the broker loads records from remote storage.
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -323,7 +325,7 @@ impl Stepper<'_> {
             records.reverse();
         }
         let clock = &admin.cluster().world().clock;
-        let deadline = clock.tick() + STEP_TIME;
+        let deadline = clock.tick() + BATCH_TIME;
         let now_ms = clock.wall_ms();
         let times = times(records.iter().map(|it| it.timestamp).collect(), query.order, now_ms);
         for (record, time) in records.into_iter().zip(times) {

@@ -253,3 +253,23 @@ fn parallel_logins_succeed_and_streams_outlast_other_logins() -> Result<()> {
     assert!(events.any(|[name, ..]| name == "records"));
     Ok(())
 }
+
+#[test]
+fn a_login_ends_the_session_that_it_replaces() -> Result<()> {
+    use std::io::Write;
+    let broker = secured_broker()?;
+    let console = console_with_login(&broker, "")?;
+    let form = format!("user=alice&password={PASSWORD}");
+    let mut stream = std::net::TcpStream::connect(console.address)?;
+    write!(
+        stream,
+        "POST /login HTTP/1.0\r\nHost: localhost\r\n{FORM}\r\nContent-Length: {}\r\n\r\n{form}",
+        form.len()
+    )?;
+    let response = std::io::read_to_string(stream)?;
+    let cookie = response.lines().find_map(|it| it.strip_prefix("set-")).context("no cookie")?;
+    assert_eq!(console.send("GET /topics", &[cookie], "")?.0, 200);
+    assert_eq!(console.send("POST /login", &[FORM, cookie], &form)?.0, 303);
+    assert_eq!(console.send("GET /topics", &[cookie], "")?.0, 401);
+    Ok(())
+}

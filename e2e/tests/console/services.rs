@@ -3,6 +3,7 @@
 use anyhow::Context;
 use e2e::security::PASSWORD;
 use serde_json::{Value, json};
+use world::Disk;
 
 use super::rights::basic;
 use super::*;
@@ -260,22 +261,27 @@ fn unfinished_uploads_leave_room_for_small_requests() -> Result<()> {
 #[test]
 fn a_denied_schema_leaves_the_other_records_decoded() -> Result<()> {
     let broker = secured_broker()?;
-    broker.administer("topic create orders other")?;
-    broker.administer("acl add --user alice --topic orders --operation Read")?;
+    broker.administer("topic create orders")?;
+    broker.administer("acl add --user alice --topic orders --operation All")?;
+    e2e::kafka::disk().write_atomic(&broker.dir().join("other.avsc"), b"\"long\"")?;
+    broker.administer("schema register other-value other.avsc")?;
     let console = console_with_login(&broker, "")?;
     let post = |topic: &str, format: &str, body: Value| {
         let media_type = format!("Content-Type: application/vnd.kafka.{format}.v2+json");
         console.send(
             &format!("POST /topics/{topic}"),
-            &[&media_type, &basic("admin", PASSWORD)],
+            &[&media_type, &basic("alice", PASSWORD)],
             &body.to_string(),
         )
     };
-    post("other", "avro", json!({ "value_schema": "\"long\"", "records": [{ "value": 1 }] }))?;
-    post("orders", "text", json!({ "records": [{ "value": "\0\0\0\0\x01\x02" }] }))?;
-    post("orders", "avro", json!({ "value_schema": "\"int\"", "records": [{ "value": 7 }] }))?;
-    let (_, page) =
-        console.send("GET /topics/orders/records?decode=true", &[&basic("alice", PASSWORD)], "")?;
+    post("orders", "avro", json!({ "value_schema": "\"int\"", "records": [{ "value": 1 }] }))?;
+    let records = ["\0\0\0\0\x01\x02", "\0\0\0\0\x02\x0e"].map(|it| json!({ "value": it }));
+    post("orders", "text", json!({ "records": records }))?;
+    let (_, page) = console.send(
+        "GET /topics/orders/records?decode=true&from=1",
+        &[&basic("alice", PASSWORD)],
+        "",
+    )?;
     assert!(page.contains("denied") && page.contains(r#""value":"7""#), "{page}");
     Ok(())
 }
@@ -293,5 +299,28 @@ fn a_resent_record_keeps_its_meaning_or_is_refused() -> Result<()> {
         let (status, body) = console.send("POST /ui/record/resend", &[FORM], &form)?;
         assert_eq!(status, expected, "{body}");
     }
+    Ok(())
+}
+
+#[test]
+fn one_closed_connection_does_not_mean_that_a_request_is_not_served() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut attempts = 0;
+    tokio::task::LocalSet::new().block_on(&runtime, async {
+        let world = world::World::real(world::real::RealOptions::default());
+        let cluster = client::Cluster::new(world, client::ClusterOptions::default());
+        let time = std::time::Duration::from_millis(1);
+        let attempt = async || {
+            attempts += 1;
+            cluster.world().clock.sleep(2 * time).await;
+            Err::<(), _>(client::Error::Disconnected {
+                address: String::new(),
+                is_private: true,
+                reason: String::new(),
+            })
+        };
+        assert!(cluster.retry_within(time, attempt).await.is_err());
+    });
+    assert_eq!(attempts, 2);
     Ok(())
 }

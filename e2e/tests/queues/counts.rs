@@ -78,13 +78,19 @@ fn an_offline_partition_does_not_hide_the_rest_of_a_queue() -> Result<()> {
     cluster.run_klamm("topic create single -p 3 -r 1")?;
     cluster.write_to_each("single", 2)?;
     cluster.run_klamm("group create-queue workers -t single -sbeginning")?;
-    cluster.terminate(3)?;
-    cluster.wait_for_exit(3)?;
+    let states = cluster.partition_states(1, "single")?;
+    let stopped = states[0].leader;
+    cluster.terminate(stopped)?;
+    cluster.wait_for_exit(stopped)?;
     let output = cluster.command("group describe workers -o json")?.output()?;
     assert!(!output.status.success(), "the result is partial");
     let group: serde_json::Value = serde_json::from_slice(&output.stdout)?;
-    let mut lags: Vec<_> = (0..3).map(|index| group["offsets"][index]["lag"].as_i64()).collect();
-    lags.sort();
-    assert_eq!(lags, [None, Some(2), Some(2)], "{group}");
+    for (index, state) in states.iter().enumerate() {
+        assert_eq!(
+            group["offsets"][index]["lag"].as_i64(),
+            (state.leader != stopped).then_some(2),
+            "{group}"
+        );
+    }
     Ok(())
 }
