@@ -25,7 +25,8 @@ use crate::s3::{OWNER, S3Server};
 /// The timeout for a server to start responding.
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout for an offset reset, once the group is empty.
-const RESET_TIMEOUT: Duration = Duration::from_secs(30);
+/// While brokers are killed, one backoff of the operator alone can take 30 seconds.
+const RESET_TIMEOUT: Duration = Duration::from_secs(120);
 /// An ApiVersions request of version 0: size, key 18, version 0, correlation id 1, client id "e2e".
 const API_VERSIONS: &[u8] = b"\0\0\0\x0d\0\x12\0\0\0\0\0\x01\0\x03e2e";
 
