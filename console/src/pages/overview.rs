@@ -63,7 +63,7 @@ async fn diagnose(ctx: &Context) -> Result<Facts> {
     // The brokers never see the resources, so their ACLs cannot be applied one by one.
     match ctx.admin().may_describe_cluster().await {
         Ok(true) => {
-            facts.resources = ctx.console.environment.resources().iter().map(Into::into).collect()
+            facts.resources = ctx.console.environment.resources().iter().map(Into::into).collect();
         }
         Ok(false) => {}
         Err(error) => facts.record_unknown("the resources", &error),
