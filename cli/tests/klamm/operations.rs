@@ -104,7 +104,12 @@ fn local_cluster_scales_up_and_down_under_load() {
     up.ok("topic set-replicas orders --to 1");
     // The remaining broker restarts after the others have left, and refuses connections meanwhile.
     eventually("the remaining broker has restarted", || {
-        json(&up, "get cluster -o json")[0]["status"]["listeners"][0]["bootstrap"]
+        let output = up.run("get cluster -o json");
+        if output.code != 0 {
+            return false;
+        }
+        let clusters: serde_json::Value = serde_json::from_str(&output.out).unwrap();
+        clusters[0]["status"]["listeners"][0]["bootstrap"]
             .as_str()
             .is_some_and(|bootstrap| !bootstrap.contains(','))
     });
