@@ -2,10 +2,11 @@
 # Fills ${KLAMM_CACHE:-~/.cache/klamm}/connect with what the tests of Kafka Connect need, and prints that directory.
 # A part is built again only if its inputs have changed. Without arguments, all parts are built.
 #
-#   kafka     kafka/libs, the worker's jars
-#   plugins   plugins/NAME, the plugins of examples/pipelines
-#   venv      venv, the Python environment of count.py
-#   images    worker.tar and plugins.tar, for `e2e/kube/testbed load`; needs jq, Debian's JDK and busybox-static
+#   kafka       kafka/libs, the worker's jars
+#   kafka-3.9   kafka-3.9/libs, those of the oldest supported version
+#   plugins     plugins/NAME, the plugins of examples/pipelines
+#   venv        venv, the Python environment of count.py
+#   images      worker.tar and plugins.tar, for `e2e/kube/testbed load`; needs jq, Debian's JDK and busybox-static
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -14,7 +15,11 @@ example=$here/../../examples/pipelines
 cache=${KLAMM_CACHE:-$HOME/.cache/klamm}/connect
 export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 
-WORKER_IMAGE=klamm-test/connect:4.3.1
+# shellcheck source=/dev/null
+. "$here/../kube/lib/images.sh"
+
+# The kubelet looks for a short name under docker.io.
+WORKER_IMAGES=(docker.io/klamm-test/connect:4.3.1 docker.io/apache/kafka:4.3.1)
 MODULES=java.se,jdk.crypto.ec,jdk.httpserver,jdk.management,jdk.naming.dns,jdk.net,jdk.security.auth,jdk.unsupported,jdk.zipfs
 
 die() {
@@ -39,11 +44,15 @@ publish() { # name
   mv "$STATE/$1" "$cache/$1"
 }
 
-build_kafka() {
-  mvn -q -B -f "$here/pom.xml" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
-    -DincludeScope=runtime -DoutputDirectory="$STATE/kafka/libs"
-  publish kafka
+download_libs() { # part pom
+  mvn -q -B -f "$here/$2" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+    -DincludeScope=runtime -DoutputDirectory="$STATE/$1/libs"
+  publish "$1"
 }
+
+build_kafka() { download_libs kafka pom.xml; }
+
+build_kafka-3.9() { download_libs kafka-3.9 pom-3.9.xml; }
 
 build_plugins() {
   mvn -q -B -f "$example/pom.xml" -Dplugins="$STATE/plugins"
@@ -56,9 +65,6 @@ build_venv() {
 }
 
 build_images() {
-  # shellcheck source=/dev/null
-  . "$here/../kube/lib/images.sh"
-  [ -x /bin/busybox ] || die "install Debian's package busybox-static"
   worker_image
   plugin_images
 }
@@ -66,53 +72,101 @@ build_images() {
 # Creates the directory `root` with a shell and a few commands in /bin.
 base_root() { # root
   local applet
+  [ -x /bin/busybox ] || die "install Debian's package busybox-static"
   mkdir -p "$1/bin" "$1/tmp"
   chmod 1777 "$1/tmp"
   cp /bin/busybox "$1/bin/busybox"
   for applet in cat cp kill ls sh wget; do ln -s busybox "$1/bin/$applet"; done
 }
 
-worker_image() {
-  local root=$STATE/worker library
-  base_root "$root"
-  jlink --add-modules "$MODULES" --no-header-files --no-man-pages --output "$root/opt/java"
-  # The shared archive of classes shortens the start.
-  "$root/opt/java/bin/java" -Xshare:dump >/dev/null
-  ln -s /opt/java/bin/java "$root/bin/java"
-  # The native libraries in the jars of the compression codecs also need libdl, libpthread and librt.
-  for library in $(ldd "$root/opt/java/bin/java" "$root"/opt/java/lib/{server/libjvm,libzip,libnet,libnio}.so |
-    grep -oP '\s\K/(usr/)?lib\S+' | sort -u); do
-    cp --dereference --parents "$library" "$root"
-    [[ $library != */libc.so.6 ]] || cp --parents "${library%/*}"/lib{dl.so.2,pthread.so.0,rt.so.1} "$root"
+# Copies the system libraries that these programs and libraries link.
+copy_libraries() { # root file…
+  local library
+  for library in $(ldd "${@:2}" | grep -oP '\s\K/(usr/)?lib\S+' | sort -u); do
+    cp --dereference --parents "$library" "$1"
+    # The native libraries in the jars of the compression codecs also need libdl, libpthread and librt.
+    [[ $library != */libc.so.6 ]] || cp --parents "${library%/*}"/lib{dl.so.2,pthread.so.0,rt.so.1} "$1"
   done
-  mkdir -p "$root/opt/kafka"
-  cp -R "$cache/kafka/libs" "$root/opt/kafka"
-  # The kubelet looks for a short name under this prefix.
-  images_archive "docker.io/$WORKER_IMAGE" '["java"]' "$root" "$STATE/worker.tar"
-  mv "$STATE/worker.tar" "$cache"
 }
 
-# Writes an archive with an image for each plugin, by merging their archives.
+add_user() { # root name id home
+  mkdir -p "$1/etc" "$1$4"
+  printf '%s\n' root:x:0:0::/root:/bin/sh "$2:x:$3:$3::$4:/bin/bash" >"$1/etc/passwd"
+  printf '%s\n' root:x:0: "$2:x:$3:" >"$1/etc/group"
+}
+
+# Prints a layer in which these directories belong to the user `id`, and everything else to root.
+owned_layer() { # root id directory…
+  local owned=("${@:3}")
+  images_tar "$1" "${owned[@]/#/--exclude=}" . >"$STATE/layer.tar"
+  tar --append --file "$STATE/layer.tar" --directory "$1" --sort=name --mtime=@0 --owner="$2" --group="$2" \
+    --numeric-owner "${owned[@]}"
+  cat "$STATE/layer.tar"
+}
+
+# Stores standard input in the next archive, and prints its descriptor.
+add_blob() { # media-type
+  mkdir -p "$STATE/layout/blobs/sha256"
+  cat >"$STATE/layout/blob"
+  echo "{$(images_blob "$STATE/layout" "vnd.oci.image.$1")}"
+}
+
+# Adds an image to the next archive. Its only layer is standard input.
+add_image() { # config-as-JSON name…
+  local layer config
+  layer=$(add_blob layer.v1.tar)
+  config=$(jq --argjson config "$1" --arg architecture "$(dpkg --print-architecture)" \
+    '{$architecture, os: "linux", $config, rootfs: {type: "layers", diff_ids: [.digest]}}' <<<"$layer" |
+    add_blob config.v1+json)
+  jq --argjson config "$config" \
+    '{schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", $config, layers: [.]}' <<<"$layer" |
+    add_blob manifest.v1+json |
+    jq '. + {annotations: {"io.containerd.image.name": $ARGS.positional[]}}' --args "${@:2}" >>"$STATE/layout/manifests"
+}
+
+# Writes the images that were added to an OCI archive in the cache.
+write_archive() { # name
+  local layout=$STATE/layout
+  jq --slurp '{schemaVersion: 2, manifests: .}' "$layout/manifests" >"$layout/index.json"
+  echo '{"imageLayoutVersion": "1.0.0"}' >"$layout/oci-layout"
+  images_tar "$layout" oci-layout index.json blobs >"$STATE/$1"
+  mv "$STATE/$1" "$cache"
+  rm -r "$layout"
+}
+
+# The user and the paths are those of Apache's image.
+worker_image() {
+  local root=$STATE/worker java=$STATE/worker/opt/java/openjdk
+  local config='{"User": "appuser", "Env": ["PATH=/opt/java/openjdk/bin:/usr/bin:/bin", "JAVA_HOME=/opt/java/openjdk"]}'
+  base_root "$root"
+  add_user "$root" appuser 1000 /home/appuser
+  cp /bin/bash "$root/bin"
+  jlink --add-modules "$MODULES" --no-header-files --no-man-pages --output "$java"
+  # The shared archive of classes shortens the start.
+  "$java/bin/java" -Xshare:dump >/dev/null
+  copy_libraries "$root" /bin/bash "$java/bin/java" "$java"/lib/{server/libjvm,libzip,libnet,libnio}.so
+  cp -R "$cache/kafka" "$root/opt/kafka"
+  owned_layer "$root" 1000 ./opt/kafka ./home/appuser | add_image "$config" "${WORKER_IMAGES[@]}"
+  write_archive worker.tar
+}
+
+# Each image is what the example's Containerfile builds, and also has the name that its manifest uses.
 plugin_images() {
-  local layout=$STATE/merged plugin name
-  mkdir "$layout"
+  local root=$STATE/plugin plugin
   for plugin in "$cache"/plugins/*; do
-    name=${plugin##*/}
-    base_root "$STATE/root"
-    cp -R "$plugin" "$STATE/root/plugins"
-    images_archive "docker.io/klamm-test/plugin-$name:1" '["sh"]' "$STATE/root" "$STATE/plugin.tar"
-    tar --extract --file "$STATE/plugin.tar" --directory "$layout"
-    mv "$layout/index.json" "$STATE/$name.json"
-    rm -r "$STATE/root" "$STATE/plugin.tar"
+    base_root "$root"
+    cp -R "$plugin" "$root/plugins"
+    images_tar "$root" . | add_image '{"User": "65532", "Env": ["PATH=/bin"], "Cmd": ["sh"]}' \
+      {docker.io/klamm-test,registry.example.com}/"plugin-${plugin##*/}:1"
+    rm -r "$root"
   done
-  jq --slurp '.[0] + {manifests: map(.manifests[])}' "$STATE"/*.json >"$layout/index.json"
-  images_tar "$layout" oci-layout index.json blobs >"$STATE/plugins.tar"
-  mv "$STATE/plugins.tar" "$cache"
+  write_archive plugins.tar
 }
 
 part() {
   case $1 in
   kafka) provide kafka "$here/pom.xml" ;;
+  kafka-3.9) provide kafka-3.9 "$here/pom-3.9.xml" ;;
   plugins) provide plugins "$example/pom.xml" "$example/poms" ;;
   venv) provide venv "$here/requirements.txt" ;;
   images)
@@ -120,7 +174,7 @@ part() {
     part plugins
     provide images "$cache/kafka.inputs" "$cache/plugins.inputs" "$here/../kube/lib/images.sh"
     ;;
-  *) die "usage: prepare.sh [kafka|plugins|venv|images]..." ;;
+  *) die "usage: prepare.sh [kafka|kafka-3.9|plugins|venv|images]..." ;;
   esac
 }
 
@@ -129,9 +183,8 @@ cache=$(realpath "$cache")
 # Tests run this concurrently.
 exec 9>"$cache/lock"
 flock 9
-# images.sh also keeps its temporary files in $STATE.
 STATE=$(mktemp -d "$cache/scratch.XXXXXX")
 trap 'rm -rf "$STATE"' EXIT
-[ $# -gt 0 ] || set -- kafka plugins venv images
+[ $# -gt 0 ] || set -- kafka kafka-3.9 plugins venv images
 for name; do part "$name"; done
 echo "$cache"
