@@ -8,6 +8,11 @@ spec:
   validation: {value: Full}
 ---
 apiVersion: klamm.io/v1alpha1
+kind: Topic
+metadata: {name: shop.heartbeat}
+spec: {clusterRef: {name: demo}, partitions: 1}
+---
+apiVersion: klamm.io/v1alpha1
 kind: Connector
 metadata: {name: shop}
 spec:
@@ -25,6 +30,12 @@ spec:
     table.include.list: public.orders
     # The default would also publish Iceberg's catalog, which is in the same database.
     publication.autocreate.mode: filtered
+    # PostgreSQL keeps all WAL after the position of the last record, so a quiet table needs heartbeats. The query
+    # gives each a new position, with a message in the WAL that needs no table and is sent to no topic.
+    heartbeat.interval.ms: "10000"
+    heartbeat.action.query: SELECT pg_logical_emit_message(true, 'heartbeat', '')
+    message.prefix.exclude.list: heartbeat
+    topic.heartbeat.name: shop.heartbeat
     # By default Debezium retries a lost connection forever, while its task appears to run.
     errors.max.retries: "0"
     retriable.restart.connector.wait.ms: "1000"
