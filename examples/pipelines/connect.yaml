@@ -2,7 +2,12 @@
 apiVersion: klamm.io/v1alpha1
 kind: Cluster
 metadata: {name: demo}
-spec: {replicas: 3, storage: {size: 10Gi}, schemaRegistry: {}}
+spec:
+  replicas: 3
+  storage: {size: 10Gi}
+  schemaRegistry: {}
+  template:
+    resources: {requests: {cpu: 100m}, limits: {memory: 512Mi}}
 ---
 apiVersion: klamm.io/v1alpha1
 kind: Connect
@@ -11,6 +16,9 @@ spec:
   clusterRef: {name: demo}
   replicas: 2
   exactlyOnce: true
+  template:
+    # One worker runs all three pipelines while the other restarts.
+    resources: {requests: {cpu: 100m}, limits: {memory: 1536Mi}}
   plugins:
     - {name: avro, image: "registry.example.com/plugin-avro:1", localPath: plugins/avro}
     - {name: debezium, image: "registry.example.com/plugin-debezium:1", localPath: plugins/debezium}
