@@ -7,6 +7,7 @@
 #   plugins     plugins/NAME, the plugins of examples/pipelines
 #   venv        venv, the Python environment of count.py
 #   images      worker.tar and plugins.tar, for `e2e/kube/testbed load`; needs jq, Debian's JDK and busybox-static
+#   postgres    postgres.tar, a stand-in for the image of the example's database; also needs Debian's postgresql
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -163,6 +164,25 @@ plugin_images() {
   write_archive plugins.tar
 }
 
+# The user and the paths are those of PostgreSQL's public image. The version is the newest that is installed.
+build_postgres() {
+  local root=$STATE/postgres servers=(/usr/lib/postgresql/*/bin/initdb) home files config
+  [ -x "${servers[-1]}" ] || die "install Debian's package postgresql"
+  home=${servers[-1]%/bin/initdb}
+  files=(/bin/bash "$home"/bin/{initdb,pg_isready,postgres,psql} "$home"/lib/{dict_snowball,pgoutput,plpgsql}.so)
+  base_root "$root"
+  add_user "$root" postgres 999 /var/lib/postgresql
+  mkdir -p "$root/var/run/postgresql"
+  cp -R --parents "${files[@]}" "/usr/share/postgresql/${home##*/}" /usr/share/zoneinfo /usr/bin/locale "$root"
+  copy_libraries "$root" "${files[@]}"
+  install "$here/postgres-entrypoint.sh" "$root/bin/entrypoint"
+  config=$(jq --null-input --arg path "PATH=/usr/bin:/bin:$home/bin" \
+    '{Entrypoint: ["entrypoint"], Cmd: ["postgres"], Env: [$path], StopSignal: "SIGINT"}')
+  owned_layer "$root" 999 ./var/lib/postgresql ./var/run/postgresql |
+    add_image "$config" "$(sed -n 's/^ *image: //p' "$example/kubernetes/database.yaml")"
+  write_archive postgres.tar
+}
+
 part() {
   case $1 in
   kafka) provide kafka "$here/pom.xml" ;;
@@ -174,7 +194,10 @@ part() {
     part plugins
     provide images "$cache/kafka.inputs" "$cache/plugins.inputs" "$here/../kube/lib/images.sh"
     ;;
-  *) die "usage: prepare.sh [kafka|kafka-3.9|plugins|venv|images]..." ;;
+  postgres)
+    provide postgres "$here/postgres-entrypoint.sh" "$example/kubernetes/database.yaml" "$here/../kube/lib/images.sh"
+    ;;
+  *) die "usage: prepare.sh [kafka|kafka-3.9|plugins|venv|images|postgres]..." ;;
   esac
 }
 
@@ -185,6 +208,6 @@ exec 9>"$cache/lock"
 flock 9
 STATE=$(mktemp -d "$cache/scratch.XXXXXX")
 trap 'rm -rf "$STATE"' EXIT
-[ $# -gt 0 ] || set -- kafka kafka-3.9 plugins venv images
+[ $# -gt 0 ] || set -- kafka kafka-3.9 plugins venv images postgres
 for name; do part "$name"; done
 echo "$cache"

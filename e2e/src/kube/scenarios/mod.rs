@@ -81,7 +81,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
 
 /// Returns all scenarios, sorted by number.
 pub fn all() -> Vec<&'static Scenario> {
-    let groups: [&'static [Scenario]; 28] = [
+    let groups: [&'static [Scenario]; 29] = [
         install::ALL,
         clusters::ALL,
         listeners::ALL,
@@ -107,6 +107,7 @@ pub fn all() -> Vec<&'static Scenario> {
         customization::ALL,
         quick_start::ALL,
         quick_start::guides::ALL,
+        quick_start::pipelines::ALL,
         quick_start::plugin::ALL,
         quick_start::waiting::ALL,
         story::ALL,

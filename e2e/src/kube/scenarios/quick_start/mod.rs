@@ -16,6 +16,7 @@ use crate::pages::Page;
 use crate::process::Process;
 
 pub(super) mod guides;
+pub(super) mod pipelines;
 pub(super) mod plugin;
 pub(super) mod story;
 pub(super) mod waiting;
