@@ -75,7 +75,10 @@ fn a_batch_may_compress_by_any_ratio() {
     with_broker(async |peer| {
         peer.create("t", 1).await;
         peer.set("t", &[("cleanup.policy", "compact"), ("compression.type", "zstd")]).await;
-        assert_eq!(produce_error(peer, one_record(Codec::Gzip, 70 << 20), 7).await, 0);
+        let mut request = produce(one_record(Codec::Gzip, 70 << 20));
+        // Without optimization, recompressing this takes a minute on a busy machine.
+        request.timeout_ms = 600_000;
+        assert_eq!(peer.call(request, 7).await.responses[0].partition_responses[0].error_code, 0);
     });
 }
 
