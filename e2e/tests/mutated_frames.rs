@@ -11,7 +11,7 @@
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -19,7 +19,6 @@ use e2e::frames::broker::{Broker, RequestCounts};
 use e2e::frames::captured::CapturedFrames;
 use e2e::frames::mutate::Mutator;
 use e2e::frames::{Frame, samples, send};
-use e2e::process::wait_until;
 use wire::create_partitions::request::CreatePartitionsTopic;
 use wire::create_topics::request::CreatableTopic;
 use wire::fetch::request::{FetchPartition, FetchTopic};
@@ -61,9 +60,6 @@ fn mutated_frames_do_not_crash_a_broker_or_exhaust_its_memory() -> Result<()> {
     });
     let sent = sent.with_context(|| broker.log().unwrap_or_default())?;
     let elapsed = start.elapsed();
-    // On a busy machine, the senders abandon so many connections that the broker is at its limit until it has closed them.
-    let accepts_connections = || Ok(broker.send(&ApiVersionsRequest::default()).ok());
-    wait_until("the broker admits connections", Duration::from_secs(120), accepts_connections)?;
     check_round_trip(&broker, probe_topic, 1)?;
     check_partition_limit(&broker)?;
     let peak = broker.memory_bytes("VmHWM")?;

@@ -114,9 +114,26 @@ fn send_one(
             *connection = frame.has_valid_length.then_some(stream);
         }
         Outcome::Closed => stats.closed += 1,
-        Outcome::TimedOut => stats.timed_out += 1,
+        Outcome::TimedOut => {
+            stats.timed_out += 1;
+            drop(stream);
+            *connection = Some(connect_when_served(port)?);
+        }
     }
     Ok(())
+}
+
+/// Waits until the broker serves a new connection. On a busy machine, the senders would otherwise abandon connections
+/// faster than it reads them.
+fn connect_when_served(port: u16) -> Result<TcpStream> {
+    /// ApiVersions in version 0, without a client ID.
+    const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
+    let mut stream = connect(port)?;
+    stream.set_read_timeout(Some(Duration::from_secs(120)))?;
+    stream.write_all(&REQUEST)?;
+    read_response(&mut stream).context("the broker does not serve a new connection")?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    Ok(stream)
 }
 
 fn connect(port: u16) -> Result<TcpStream> {
