@@ -69,9 +69,9 @@ impl<'a> Shell<'a> {
             match step {
                 Step::Run(block) => {
                     let script = block.script.trim_end();
-                    let output = self
-                        .run_block(block)
-                        .with_context(|| format!("{}:\n{script}\n", page.name))?;
+                    let output = self.run_block(block).with_context(|| {
+                        format!("{}{}:\n{script}\n", self.other_output(), page.name)
+                    })?;
                     if self.is_verbose {
                         println!("$ {script}\n{output}");
                     }
@@ -88,6 +88,18 @@ impl<'a> Shell<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the end of what the commands in the background have printed, which may explain a failure.
+    fn other_output(&self) -> String {
+        let mut text = String::new();
+        for output in self.background.iter().chain(&self.ended).filter_map(|job| job.output().ok())
+        {
+            for line in output.lines().skip(output.lines().count().saturating_sub(20)) {
+                text.extend(["background| ", line, "\n"]);
+            }
+        }
+        text
     }
 
     fn run_block(&mut self, block: &Block) -> Result<String> {
