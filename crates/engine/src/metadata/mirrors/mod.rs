@@ -39,6 +39,9 @@ use crate::ids::TopicId;
 use crate::mirror::check_spec;
 
 const MIRRORS_MAX: usize = 32;
+/// The limits for one namespace other than the Cluster's, and for all of those together.
+const MIRRORS_PER_TENANT_MAX: usize = 8;
+const TENANT_MIRRORS_MAX: usize = 24;
 /// Producer IDs jump to a random place in this range. Kafka never gets there, and JSON numbers are
 /// still exact.
 const JUMP_TARGETS: std::ops::Range<i64> = 1 << 40..(1 << 53) - (1 << 40);
@@ -227,6 +230,27 @@ impl Controller<'_> {
         Ok(Vec::from_iter(self.mirror_record(&request.name, mirror)))
     }
 
+    /// Returns why a tenant may have no further mirror.
+    fn tenant_limit(&self, request: &AlterMirror) -> Option<String> {
+        /// The operator names a tenant's mirror `NAMESPACE_NAME`.
+        fn tenant(name: &str, has_resource: bool) -> Option<&str> {
+            let (namespace, _) = name.split_once('_')?;
+            has_resource.then_some(namespace)
+        }
+        let namespace = tenant(&request.name, request.owner.is_some())?;
+        let mirrors = self.image.mirrors();
+        let tenants: Vec<&str> =
+            mirrors.filter_map(|(name, mirror)| tenant(name, mirror.owner.is_some())).collect();
+        if tenants.iter().filter(|other| **other == namespace).count() >= MIRRORS_PER_TENANT_MAX {
+            return Some(format!(
+                "namespace {namespace} may have {MIRRORS_PER_TENANT_MAX} mirrors"
+            ));
+        }
+        (tenants.len() >= TENANT_MIRRORS_MAX).then(|| {
+            format!("the namespaces other than the Cluster's may have {TENANT_MIRRORS_MAX} mirrors together")
+        })
+    }
+
     fn define_mirror(&self, request: &AlterMirror) -> Result<Vec<Record>, MirrorError> {
         let AlterMirror { name, spec, .. } = request;
         check_spec(name, spec).map_err(MirrorError::Invalid)?;
@@ -242,6 +266,10 @@ impl Controller<'_> {
             Some("this cluster is a read-only copy, or waits for its restore".to_owned())
         } else if others().count() >= MIRRORS_MAX {
             Some(format!("a cluster may have {MIRRORS_MAX} mirrors"))
+        } else if existing.is_none()
+            && let Some(refusal) = self.tenant_limit(request)
+        {
+            Some(refusal)
         } else if spec.schema_registry.is_some() {
             let other = others().find(|(_, it)| copies_schemas(it));
             other.map(|(other, _)| format!("mirror {other} already copies schemas"))

@@ -441,3 +441,21 @@ fn brokers_learn_when_a_partition_must_hold_its_uploads() {
     cluster.stop_at(7);
     assert_eq!(cluster.image.changed_partitions(cluster.image.topic("t").unwrap(), &older), [0]);
 }
+
+#[test]
+fn tenants_leave_mirrors_for_each_other_and_for_the_platform_team() {
+    let mut cluster = Cluster::with_brokers(3);
+    let accepted = ["a_", "b_", "c_", "d_", "platform-"].map(|prefix| {
+        let results = (0..MIRRORS_MAX).filter(|number| {
+            let name: Arc<str> = format!("{prefix}{number}").into();
+            let apply = AlterMirror {
+                owner: Some(name.clone()),
+                name,
+                ..request(MirrorOperation::Apply, None)
+            };
+            cluster.run(|it| it.alter_mirror(&apply)).is_ok()
+        });
+        results.count()
+    });
+    assert_eq!(accepted, [8, 8, 8, 0, 8]);
+}
