@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use wire::ownership::Actor;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
+use super::cluster::missing_topics::MissingTopics;
 use super::data::produce::EarlyRejections;
 use super::data::producer_watch::ProducerWatch;
 use super::settings::LogLevels;
@@ -46,6 +47,7 @@ pub(crate) struct Apis {
     /// Set if the program lets requests change its log levels.
     pub(crate) log_levels: OnceLock<Arc<LogLevels>>,
     pub(crate) telemetry: Telemetry,
+    pub(super) missing_topics: MissingTopics,
 }
 
 impl Apis {
@@ -58,6 +60,7 @@ impl Apis {
             collector: OnceLock::new(),
             log_levels: OnceLock::new(),
             telemetry: Telemetry::default(),
+            missing_topics: MissingTopics::default(),
         }
     }
 

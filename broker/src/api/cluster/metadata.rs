@@ -185,6 +185,12 @@ fn by_name(
         Err(_) => ErrorCode::InvalidTopic,
         Ok(()) => failed.get(name.as_str()).copied().unwrap_or(ErrorCode::UnknownTopicOrPartition),
     };
+    if code == ErrorCode::UnknownTopicOrPartition {
+        let connection = &view.ctx.context;
+        let client_id = view.ctx.client_id.as_deref().unwrap_or_default();
+        let host = connection.peer.ip().to_canonical();
+        connection.apis.missing_topics.record(host, client_id, &name, view.ctx.now().tick);
+    }
     MetadataResponseTopic {
         error_code: error_number(code),
         is_internal: is_internal(&name),

@@ -1,8 +1,10 @@
 //! Handles DescribeTraffic (API key 10021): this broker's write rates and billable traffic, for the
-//! balancer and `klamm cost`.
+//! balancer and `klamm cost`, or the missing topics that clients wait for.
 
 use engine::metadata::{Resource, is_internal};
 use engine::replication::via_bucket::Fallback;
+use wire::acl::{Operation, ResourceType};
+use wire::describe_traffic::response::MissingTopic;
 use wire::{DescribeTrafficRequest, DescribeTrafficResponse};
 
 use super::super::context::RequestContext;
@@ -13,6 +15,12 @@ pub(crate) async fn handle(
     ctx: RequestContext,
     request: DescribeTrafficRequest,
 ) -> DescribeTrafficResponse {
+    if request.only_missing_topics {
+        return DescribeTrafficResponse {
+            missing_topics: missing_topics(&ctx),
+            ..Default::default()
+        };
+    }
     let mut response = ctx.replicas().router.traffic().await;
     if !request.include_partitions {
         response.partitions.clear();
@@ -45,4 +53,22 @@ pub(crate) async fn handle(
         bucket_reads: reads.cast_signed(),
         ..response
     }
+}
+
+fn missing_topics(ctx: &RequestContext) -> Vec<MissingTopic> {
+    let state = ctx.state();
+    let mut missing = Vec::new();
+    for (host, lookup) in ctx.context.apis.missing_topics.awaited(ctx.now().tick) {
+        if state.image.topic(&lookup.topic).is_none()
+            && ctx.would_allow(Operation::Describe, ResourceType::Topic, &lookup.topic)
+        {
+            missing.push(MissingTopic {
+                topic: lookup.topic.into(),
+                client_id: lookup.client_id.into(),
+                client_host: host.to_string().into(),
+                ..Default::default()
+            });
+        }
+    }
+    missing
 }

@@ -105,6 +105,20 @@ impl Admin {
             .await
     }
 
+    /// Returns the topics that do not exist, and that clients keep asking broker `id` for.
+    ///
+    /// # Errors
+    /// If the broker does not respond.
+    pub async fn awaited_topics(
+        &self,
+        id: i32,
+    ) -> Result<Vec<wire::describe_traffic::response::MissingTopic>, Error> {
+        let body = wire::DescribeTrafficRequest { only_missing_topics: true, ..Default::default() };
+        let response = self.cluster.send_to_explicit_broker(id, &body).await?;
+        Error::check(response.error_code, || format!("the clients of broker {id}"), None)?;
+        Ok(response.missing_topics)
+    }
+
     /// Describes the log directories of broker `id`.
     ///
     /// # Errors

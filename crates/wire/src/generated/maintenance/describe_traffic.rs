@@ -9,18 +9,45 @@ pub mod request {
     pub struct DescribeTrafficRequest {
         /// In every version.
         pub include_partitions: bool,
+        /// In every version; tag 0.
+        pub only_missing_topics: bool,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl DescribeTrafficRequest {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self { include_partitions: r.bool()?, unknown: r.tags(true)? })
+            let mut this = Self {
+                include_partitions: r.bool()?,
+                only_missing_topics: false,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.only_missing_topics = r.bool()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.bool(self.include_partitions);
-            w.tags(true, &self.unknown, "DescribeTrafficRequest", v)
+            let tag_0 = self.only_missing_topics;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.bool(self.only_missing_topics);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 
@@ -55,6 +82,8 @@ pub mod response {
         pub required_bytes: i64,
         /// In every version; tag 12.
         pub uploaded: Vec<UploadedCopy>,
+        /// In every version; tag 13.
+        pub missing_topics: Vec<MissingTopic>,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
@@ -72,6 +101,7 @@ pub mod response {
                 usable_bytes: -1,
                 required_bytes: 0,
                 uploaded: Vec::new(),
+                missing_topics: Vec::new(),
                 unknown: TaggedFields::EMPTY,
             }
         }
@@ -90,6 +120,7 @@ pub mod response {
                 usable_bytes: -1,
                 required_bytes: 0,
                 uploaded: Vec::new(),
+                missing_topics: Vec::new(),
                 unknown: TaggedFields::EMPTY,
             };
             for _ in 0..r.tag_count()? {
@@ -110,6 +141,11 @@ pub mod response {
                         this.uploaded = r.array(true, 29, |r| UploadedCopy::read(r, v))?;
                         r.finish()?;
                     }
+                    13 => {
+                        let r = &mut field;
+                        this.missing_topics = r.array(true, 4, |r| MissingTopic::read(r, v))?;
+                        r.finish()?;
+                    }
                     _ => this.unknown.push(tag, field.take_rest()),
                 }
             }
@@ -127,9 +163,13 @@ pub mod response {
             let tag_10 = self.usable_bytes != -1;
             let tag_11 = self.required_bytes != 0;
             let tag_12 = !self.uploaded.is_empty();
+            let tag_13 = !self.missing_topics.is_empty();
             let mut unknown = self.unknown.as_slice();
             w.tag_count(
-                usize::from(tag_10) + usize::from(tag_11) + usize::from(tag_12),
+                usize::from(tag_10)
+                    + usize::from(tag_11)
+                    + usize::from(tag_12)
+                    + usize::from(tag_13),
                 &self.unknown,
             )?;
             if tag_10 {
@@ -147,6 +187,12 @@ pub mod response {
             if tag_12 {
                 w.tag(&mut unknown, 12, |w| {
                     w.array(true, &self.uploaded, |w, x| x.write(w, v))?;
+                    Ok(())
+                })?;
+            }
+            if tag_13 {
+                w.tag(&mut unknown, 13, |w| {
+                    w.array(true, &self.missing_topics, |w, x| x.write(w, v))?;
                     Ok(())
                 })?;
             }
@@ -256,6 +302,37 @@ pub mod response {
             w.i32(self.index);
             w.i64(self.bytes);
             w.tags(true, &self.unknown, "UploadedCopy", v)
+        }
+    }
+
+    /// `MissingTopic` of [`DescribeTrafficResponse`].
+    #[derive(Clone, Debug, Default, PartialEq)]
+    pub struct MissingTopic {
+        /// In every version.
+        pub topic: Str,
+        /// In every version.
+        pub client_id: Str,
+        /// In every version.
+        pub client_host: Str,
+        /// Tagged fields that this build does not know.
+        pub unknown: TaggedFields,
+    }
+
+    impl MissingTopic {
+        fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
+            Ok(Self {
+                topic: r.str(true)?,
+                client_id: r.str(true)?,
+                client_host: r.str(true)?,
+                unknown: r.tags(true)?,
+            })
+        }
+
+        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+            w.str(true, &self.topic)?;
+            w.str(true, &self.client_id)?;
+            w.str(true, &self.client_host)?;
+            w.tags(true, &self.unknown, "MissingTopic", v)
         }
     }
 
