@@ -73,7 +73,7 @@ pub struct UserSpec {
     pub consumer: Option<Consumer>,
     /// Additional ACLs. ACLs of this principal that the resource does not declare are removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 256))]
+    #[schemars(length(max = 1024))]
     pub acls: Vec<AclRule>,
     /// Limits per broker, shared by all of the user's connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -786,6 +786,12 @@
   spec: {connectRef: {name: b}, class: B}
   errors: [spec.connectRef]
 
+- case: a Connector that changes its connector's name
+  kind: Connector
+  old_spec: {connectRef: {name: a}, class: B}
+  spec: {connectRef: {name: a}, class: B, connectorName: Orders_Sink}
+  errors: [spec.connectorName]
+
 # --- Racks
 
 - case: a Topic that sets its replication path and leader rack twice

@@ -25,6 +25,7 @@ const POM: &str = r#"<project xmlns="http://maven.apache.org/POM/4.0.0">
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>VERSION</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>VERSION</version></dependency>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-basic-auth-extension</artifactId><version>VERSION</version></dependency>
     <dependency><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId><version>2.25.4</version></dependency>
   </dependencies>
   <build><plugins><plugin>
@@ -80,8 +81,9 @@ impl Kafka {
         }
         let home = cache::dir()?.join(format!("kafka-{KAFKA_VERSION}"));
         let complete = home.join("lib.complete");
-        let _lock = (!complete.exists()).then(cache::lock).transpose()?;
-        if !complete.exists() {
+        let is_current = || disk().read(&complete).is_ok_and(|pom| pom == POM.as_bytes());
+        let _lock = (!is_current()).then(cache::lock).transpose()?;
+        if !is_current() {
             disk().create_dir_all(&home)?;
             let pom = POM.replace("VERSION", KAFKA_VERSION);
             disk().write_atomic(&home.join("pom.xml"), pom.as_bytes())?;
@@ -91,7 +93,7 @@ impl Kafka {
                 .output()
                 .context("cannot run mvn")?;
             ensure!(out.status.success(), "mvn: {}", String::from_utf8_lossy(&out.stdout));
-            disk().write_atomic(&complete, b"")?;
+            disk().write_atomic(&complete, POM.as_bytes())?;
         }
         Ok(Self { home })
     }

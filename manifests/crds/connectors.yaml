@@ -31,6 +31,10 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Status
       type: string
+    - jsonPath: .status.progress.lag
+      name: Lag
+      priority: 1
+      type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -42,6 +46,25 @@ spec:
           spec:
             description: Desired state of a Connector.
             properties:
+              autoRestart:
+                description: >-
+                  How failed tasks are restarted. A restart can repeat records, such as a whole
+                  snapshot.
+                properties:
+                  enabled:
+                    description: Whether the operator restarts what has failed. Defaults to true.
+                    type: boolean
+                  maxBackoff:
+                    description: The longest wait before a restart. Defaults to `30m`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  maxRestarts:
+                    description: The most restarts while one failure repeats. By default there is no limit.
+                    format: int32
+                    minimum: 0
+                    type: integer
+                type: object
               class:
                 description: The connector's class. The Connect's status lists the available ones.
                 maxLength: 256
@@ -50,12 +73,12 @@ spec:
                 type: string
               config:
                 additionalProperties:
-                  maxLength: 4096
+                  maxLength: 262144
                   x-kubernetes-preserve-unknown-fields: true
                 description: |-
                   The connector's settings. In a value, `${secret:NAME:KEY}` is a key of a Secret that the Connect
                   lists, and `${klamm:KEY}` is a key of the workers' client settings.
-                maxProperties: 256
+                maxProperties: 2048
                 type: object
               connectRef:
                 description: The Connect in this namespace that runs the connector. Immutable.
@@ -68,6 +91,14 @@ spec:
                 required:
                 - name
                 type: object
+              connectorName:
+                description: |-
+                  The connector's name in the workers, under which its offsets are stored. Defaults to `metadata.name`.
+                  Immutable.
+                maxLength: 255
+                minLength: 1
+                pattern: ^[^\x00-\x20/\\%{}.]([^\x00-\x1f/\\%{}]*[^\x00-\x20/\\%{}])?$
+                type: string
               deletionPolicy:
                 default: Retain
                 description: What deleting the resource does to the offsets.
@@ -78,10 +109,10 @@ spec:
               reset:
                 description: |-
                   Deletes the connector's offsets once for each new token. A token that is present when the
-                  connector is created deletes nothing.
+                  resource is created deletes nothing.
                 properties:
                   token:
-                    description: Any value that differs from the previous one, such as a date or a ticket.
+                    description: Any value that differs from the last 32, such as a date or a ticket.
                     maxLength: 64
                     minLength: 1
                     pattern: ^[a-zA-Z0-9._:-]+$
@@ -89,6 +120,13 @@ spec:
                 required:
                 - token
                 type: object
+              stallAfter:
+                description: |-
+                  How long the offsets may stand still until `Progressing` is false. For a sink that has unread records, the
+                  default is `1h`. A source may have nothing to send, so it has no default.
+                maxLength: 32
+                pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                type: string
               state:
                 default: Running
                 description: "`Paused` keeps the tasks and their connections. `Stopped` ends them."
@@ -112,6 +150,11 @@ spec:
             - fieldPath: .connectRef
               message: "is immutable, because the offsets stay with the Connect; hint: create a new Connector"
               rule: self.connectRef == oldSelf.connectRef
+            - fieldPath: .connectorName
+              message: "is immutable, because the offsets are stored under it; hint: create a new Connector"
+              rule: >-
+                has(self.connectorName) == has(oldSelf.connectorName) &&
+                (!has(self.connectorName) || self.connectorName == oldSelf.connectorName)
           status:
             default:
               observedGeneration: -1
@@ -165,6 +208,50 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              failure:
+                description: The last failure, for as long as another one would count as its repetition.
+                properties:
+                  cause:
+                    description: What failed, and why.
+                    maxLength: 512
+                    type: string
+                  failedAt:
+                    description: When it last failed.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  lastRunSeconds:
+                    default: 0
+                    description: How long the previous attempt ran.
+                    format: int64
+                    type: integer
+                  nextRestartAt:
+                    description: When the operator will restart it.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  restartedAt:
+                    description: When it started to run again. Absent while it is failed.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  restarts:
+                    default: 0
+                    description: The operator's restarts since it first failed.
+                    format: int32
+                    type: integer
+                required:
+                - cause
+                - failedAt
+                type: object
+              group:
+                description: A sink's consumer group.
+                maxLength: 1024
+                type: string
+              initialReset:
+                description: The token that the resource was created with, which resets nothing.
+                maxLength: 64
+                type: string
               lastReset:
                 description: The token of the last reset.
                 maxLength: 64
@@ -173,6 +260,50 @@ spec:
                 description: The `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
+              progress:
+                description: How far the connector has come.
+                properties:
+                  lag:
+                    description: The records that a sink has yet to commit. Absent if that is unknown.
+                    format: int64
+                    type: integer
+                  offsets:
+                    description: >-
+                      Up to 16 of them; for a sink, those with the most lag. `klamm connector
+                      offsets` shows all.
+                    items:
+                      description: The position in one partition of a topic, or of a source system.
+                      properties:
+                        lag:
+                          description: The records that a sink has yet to commit.
+                          format: int64
+                          type: integer
+                        offset:
+                          description: A number for a sink, and JSON for a source. Absent if none is committed.
+                          maxLength: 512
+                          type: string
+                        partition:
+                          description: "`TOPIC-INDEX` for a sink, and JSON for a source."
+                          maxLength: 512
+                          type: string
+                      required:
+                      - partition
+                      type: object
+                    maxItems: 16
+                    type: array
+                  partitions:
+                    default: 0
+                    description: The number of partitions.
+                    format: int32
+                    type: integer
+                  unchangedSince:
+                    description: >-
+                      Since when a running source's offsets, or those of a sink's partition with
+                      unread records, have been the same.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                type: object
               restarts:
                 default: 0
                 description: How often the operator has restarted the connector or its tasks after a failure.

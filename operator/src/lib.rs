@@ -14,6 +14,7 @@
 //! [`kubernetes::run()`] call [`Reconciler`] when a resource changes or is due. All differences
 //! between Kubernetes and `klamm up` are behind [`Platform`].
 
+mod background;
 pub mod cluster;
 pub mod connect;
 mod connector;

@@ -126,10 +126,10 @@ spec:
                 type: object
               config:
                 additionalProperties:
-                  maxLength: 4096
+                  maxLength: 262144
                   x-kubernetes-preserve-unknown-fields: true
                 description: Worker settings. Values may refer to Secrets, as a Connector's do.
-                maxProperties: 128
+                maxProperties: 2048
                 type: object
               consumer:
                 description: What connectors may read, as in a User.
@@ -174,7 +174,7 @@ spec:
                 type: string
               image:
                 description: |-
-                  An image with `java` and the jars of Kafka 3.9 or later in `/opt/kafka/libs`. Defaults to
+                  An image with `java`, `bash` and the jars of Kafka 3.9 or later in `/opt/kafka/libs`. Defaults to
                   `apache/kafka:4.3.1`, and then stays the same when the operator is upgraded.
                 maxLength: 512
                 minLength: 1
@@ -287,6 +287,15 @@ spec:
                 maximum: 100
                 minimum: 0
                 type: integer
+              restAuthentication:
+                description: |-
+                  The login for the workers' REST port. The default, `Basic`, needs the password in the Secret
+                  `NAME-connect-rest`. With `None`, whoever reaches the port can run connectors and read their Secrets.
+                enum:
+                - Basic
+                - None
+                - null
+                type: string
               secrets:
                 description: >-
                   The Secrets in this namespace that Connectors may refer to. A trailing `*`

@@ -106,7 +106,7 @@ spec:
                   - operations
                   - resource
                   type: object
-                maxItems: 256
+                maxItems: 1024
                 type: array
               adoptExisting:
                 description: |-

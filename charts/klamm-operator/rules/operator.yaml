@@ -69,13 +69,26 @@ groups:
           runbook_url: docs/runbooks/stalled.md
 
       - alert: KlammConnectorFailing
-        expr: max by (resource) (increase(klamm_operator_connector_restarts_total[3m])) > 0
+        expr: |
+          max by (resource) (increase(klamm_operator_connector_restarts_total[3m])) > 0
+          or max by (resource) (klamm_operator_connector_tasks{state="FAILED"}) > 0
+          or max by (resource) (klamm_operator_condition{type="Stalled", reason="TaskFailed"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: >-
             {{ $labels.resource }} has been failing for 10 minutes
-          description: Its tasks are restarted and fail again. Its status has the cause.
+          description: A task has failed, or fails after each restart. The status has the cause.
+          runbook_url: docs/runbooks/connect.md
+
+      - alert: KlammConnectorStalled
+        expr: max by (resource, reason) (klamm_operator_condition{type="Progressing"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.resource }} makes no progress: {{ $labels.reason }}
+          description: Its offsets stand still, or a topic is missing. Its Progressing condition has the cause.
           runbook_url: docs/runbooks/connect.md
 
       - alert: KlammConnectWorkersMissing

@@ -96,7 +96,8 @@ tests:
   - name: a connector that keeps failing and a missing worker alert, but a single restart does not
     interval: 1m
     input_series:
-      - {series: 'klamm_operator_connector_restarts_total{resource="Connector shop/failing"}', values: '0+12x30'}
+      - {series: 'klamm_operator_connector_restarts_total{resource="Connector shop/failing"}', values: '8x30'}
+      - {series: 'klamm_operator_condition{resource="Connector shop/stuck",type="Progressing",reason="NoProgress"}', values: '1x30'}
       - {series: 'klamm_operator_connector_restarts_total{resource="Connector shop/once"}', values: '0x15 1x15'}
       - series: 'klamm_operator_condition{resource="Connector shop/failing",type="Stalled",reason="TaskFailed"}'
         values: '1x30'
@@ -107,4 +108,5 @@ tests:
         eval_time: 30m
         exp_samples:
           - {value: 1, labels: '{alertname="KlammConnectorFailing",resource="Connector shop/failing"}'}
+          - {value: 1, labels: '{alertname="KlammConnectorStalled",resource="Connector shop/stuck"}'}
           - {value: 1, labels: '{alertname="KlammConnectWorkersMissing",resource="Connect shop/etl"}'}

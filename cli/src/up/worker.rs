@@ -9,7 +9,6 @@ use std::time::Duration;
 use world::World;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-const HEALTH_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct Worker {
@@ -89,14 +88,16 @@ impl Worker {
     }
 }
 
-/// Whether the worker at this port has joined its group.
-pub(super) async fn is_healthy(world: &World, port: u16) -> bool {
-    let request = async {
-        client::http::get(world.net.connect("127.0.0.1", port).await?, "localhost", "/health").await
-    };
-    tokio::select! {
-        biased;
-        response = Box::pin(request) => response.is_ok_and(|it| it.status().is_success()),
-        () = world.clock.sleep(HEALTH_TIMEOUT) => false,
+/// Checks that an installation can require a login on the REST port.
+pub(super) fn check_login_extension(world: &World, home: &Path) -> Result<(), String> {
+    let libs = home.join("libs");
+    let jars =
+        world.disk.read_dir(&libs).map_err(|error| format!("{}: {error}", libs.display()))?;
+    if jars.iter().any(|jar| jar.name.starts_with("connect-basic-auth-extension")) {
+        return Ok(());
     }
+    Err(format!(
+        "{} lacks Kafka's connect-basic-auth-extension jar; hint: add it, or set spec.restAuthentication to None",
+        libs.display()
+    ))
 }

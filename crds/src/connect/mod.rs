@@ -54,7 +54,7 @@ pub struct ConnectSpec {
     #[serde(default = "one")]
     #[schemars(range(min = 0, max = 100))]
     pub replicas: i32,
-    /// An image with `java` and the jars of Kafka 3.9 or later in `/opt/kafka/libs`. Defaults to
+    /// An image with `java`, `bash` and the jars of Kafka 3.9 or later in `/opt/kafka/libs`. Defaults to
     /// `apache/kafka:4.3.1`, and then stays the same when the operator is upgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
@@ -75,6 +75,10 @@ pub struct ConnectSpec {
     /// restarts the workers twice.
     #[serde(default)]
     pub exactly_once: bool,
+    /// The login for the workers' REST port. The default, `Basic`, needs the password in the Secret
+    /// `NAME-connect-rest`. With `None`, whoever reaches the port can run connectors and read their Secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rest_authentication: Option<RestAuthentication>,
     /// Connectors, converters and transformations to add to the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -88,8 +92,8 @@ pub struct ConnectSpec {
     pub secrets: Vec<String>,
     /// Worker settings. Values may refer to Secrets, as a Connector's do.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[serde(deserialize_with = "crate::scalar::map")]
-    #[schemars(schema_with = "crate::scalar::settings_schema::<128>")]
+    #[serde(deserialize_with = "crate::scalar::connect_map")]
+    #[schemars(schema_with = "crate::scalar::connect_settings_schema")]
     pub config: BTreeMap<String, String>,
     /// What connectors may write, as in a User.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -111,6 +115,14 @@ pub struct ConnectSpec {
 
 fn one() -> i32 {
     1
+}
+
+/// The login for the workers' REST port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "the field describes the values")]
+pub enum RestAuthentication {
+    Basic,
+    None,
 }
 
 /// The topics in which workers keep their state.
@@ -203,6 +215,11 @@ reasons! {
         InvalidSpec: "The spec cannot be applied, or a Secret cannot be used. Running workers keep their settings.",
         Forbidden: "Kubernetes refused a request.",
         StepFailed: "A request failed and will be retried.",
+        GroupInUse: "Workers of another installation are in the group. These start once those have left.",
+        LoginRequired: "For `Secured`: the REST port of every worker needs the password.",
+        RestartPending: "For `Secured`: some workers have no login until they are replaced.",
+        LoginDisabled: "For `Secured`: `restAuthentication` is `None`.",
+        ConnectorPaused: "An Event: a stored connector was paused, because the workers lack a value that it refers to.",
     }
 }
 
@@ -222,6 +239,11 @@ impl Connect {
             offsets: name("offsets"),
             status: name("status"),
         })
+    }
+
+    /// Whether the workers' REST port is to need a password.
+    pub fn has_rest_login(&self) -> bool {
+        self.spec.rest_authentication != Some(RestAuthentication::None)
     }
 
     /// The name of the StatefulSet and the User, and the prefix of the other generated objects.

@@ -258,7 +258,7 @@ impl ResourcePolicy for Connector {
         None
     }
 
-    /// A connector has its resource's name, in a Connect of the same namespace, so names cannot collide.
+    /// A connector's name is unique in its Connect, and not in a Cluster.
     fn managed_name(&self) -> Option<String> {
         None
     }

@@ -43,9 +43,18 @@ pub(super) const WORKER_RULES: &[Rule<ConnectSpec>] = &[
     },
 ];
 
-pub(super) const CONNECTOR_RULES: &[Rule<ConnectorSpec>] = &[Rule {
-    field: ".connectRef",
-    cel: "self.connectRef == oldSelf.connectRef",
-    message: "is immutable, because the offsets stay with the Connect; hint: create a new Connector",
-    predicate: Predicate::OnUpdate(|new, old| new.connect_ref == old.connect_ref),
-}];
+pub(super) const CONNECTOR_RULES: &[Rule<ConnectorSpec>] = &[
+    Rule {
+        field: ".connectRef",
+        cel: "self.connectRef == oldSelf.connectRef",
+        message: "is immutable, because the offsets stay with the Connect; hint: create a new Connector",
+        predicate: Predicate::OnUpdate(|new, old| new.connect_ref == old.connect_ref),
+    },
+    Rule {
+        field: ".connectorName",
+        cel: "has(self.connectorName) == has(oldSelf.connectorName) && \
+          (!has(self.connectorName) || self.connectorName == oldSelf.connectorName)",
+        message: "is immutable, because the offsets are stored under it; hint: create a new Connector",
+        predicate: Predicate::OnUpdate(|new, old| new.connector_name == old.connector_name),
+    },
+];

@@ -33,6 +33,25 @@ pub(crate) fn map<'de, D: Deserializer<'de>>(
     Ok(values.into_iter().map(|(key, value)| (key, to_text(value))).collect())
 }
 
+/// Reads settings of Kafka Connect. The API server accepts a list there, and Connect separates items with commas.
+pub(crate) fn connect_map<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    let values = BTreeMap::<String, Value>::deserialize(deserializer)?;
+    Ok(values.into_iter().map(|(key, value)| (key, to_connect_text(value))).collect())
+}
+
+/// The text of a setting of Kafka Connect. Objects, and lists of them, become JSON.
+pub fn to_connect_text(value: Value) -> String {
+    let is_scalar = |item: &Value| item.is_string() || item.is_number() || item.is_boolean();
+    match value {
+        Value::Array(items) if !items.is_empty() && items.iter().all(is_scalar) => {
+            items.into_iter().map(to_text).collect::<Vec<_>>().join(",")
+        }
+        other => to_text(other),
+    }
+}
+
 /// Reads a list whose items are `NAME` or `{name: NAME}`, without duplicates.
 pub(crate) fn names<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let mut names = Vec::new();
@@ -50,6 +69,15 @@ pub(crate) fn settings_schema<const MAX: usize>(_: &mut SchemaGenerator) -> Sche
         "type": "object",
         "maxProperties": MAX,
         "additionalProperties": { "x-kubernetes-preserve-unknown-fields": true, "maxLength": 4096 },
+    })
+}
+
+/// A connector's value can be a list of thousands of tables, or a schema.
+pub(crate) fn connect_settings_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "object",
+        "maxProperties": 2048,
+        "additionalProperties": { "x-kubernetes-preserve-unknown-fields": true, "maxLength": 262_144 },
     })
 }
 

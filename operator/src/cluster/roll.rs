@@ -45,7 +45,10 @@ pub(super) fn recreate_stopped(observed: &Observed) -> Option<NextSteps> {
     let is_stopped = |node: &&RunningNode| {
         is_outdated(node) && !node.is_running && !node.is_terminating && !node.is_losing_volume
     };
-    let node = nodes.iter().find(is_stopped)?;
+    // While a pod with the new spec is not ready, a broker that crashes has better chances in its old pod.
+    let is_halted = nodes.iter().any(|node| !node.is_outdated && !node.is_ready && !node.is_fenced);
+    let node =
+        nodes.iter().filter(is_stopped).find(|node| !(is_halted && node.is_restarting_in_place))?;
     let progress = format!("node {} is not running; recreating its pod", node.id);
     Some(NextSteps::new(vec![Step::Restart(node.clone())], progress))
 }
@@ -81,7 +84,9 @@ pub(super) fn next_steps(observed: &Observed) -> NextSteps {
     let Some(next) = next else { return NextSteps::default() };
     // If a recreated pod does not come back, the next ones probably would not either.
     let not_rejoined = |node: &&RunningNode| !node.is_outdated && !has_rejoined(node, quorum);
-    if let Some(not_rejoined) = nodes.iter().find(not_rejoined).filter(|_| next.is_ready) {
+    if let Some(not_rejoined) =
+        nodes.iter().find(not_rejoined).filter(|_| next.is_ready || next.is_restarting_in_place)
+    {
         let steps = vec![Step::CheckRestart(next.id)];
         return NextSteps::new(steps, format!("node {} is not back yet", not_rejoined.id));
     }

@@ -302,3 +302,17 @@ fn only_stopped_pods_are_recreated_while_brokers_are_unreachable() {
     let node = running.nodes[1].clone();
     assert_eq!(next_steps(&observed).steps, [Step::Restart(node)]);
 }
+
+#[test]
+fn a_broker_that_crashes_during_a_halted_restart_keeps_its_pod() {
+    let mut model = Model::outdated();
+    for node in &mut model.nodes[1..] {
+        node.is_ready = false;
+        node.is_running = false;
+    }
+    model.nodes[2].is_outdated = false;
+    model.nodes[1].is_restarting_in_place = true;
+    assert_eq!(next_steps(&model.observe()).steps, [Step::CheckRestart(1)]);
+    model.nodes[1].is_restarting_in_place = false;
+    assert_eq!(next_steps(&model.observe()).steps, [Step::Restart(model.nodes[1].clone())]);
+}

@@ -2,18 +2,23 @@
 //!
 //! They are ordinary resources, so the rules for grants, limits and claims apply to them unchanged.
 
+use std::collections::BTreeSet;
+
 use crds::conditions::{self, ConditionStatus, READY, STALLED};
 use crds::connect::{CONNECT_LABEL, ConnectReason};
 use crds::listener::Listener;
 use crds::security::AuthenticationType;
-use crds::{Connect, Key, Kind, Resource};
+use crds::{Cluster, Connect, Key, Kind, Resource};
 use serde_json::{Value, json};
 
 use super::Problem;
 use crate::platform::Resources;
+use crate::tenancy::Scope;
 
 /// Compaction ignores this, but a namespace's budget of retained bytes needs a value.
 const NOMINAL_RETENTION: &str = "64Mi";
+/// With the other rules, these fit in a User.
+const SINK_GROUPS_MAX: usize = 800;
 
 fn resource(connect: &Connect, kind: Kind, name: &str, mut spec: Value) -> Resource {
     let key = crds::resource::key(Kind::Connect, &connect.metadata);
@@ -59,8 +64,59 @@ pub(crate) fn topics(connect: &Connect, resources: &Resources) -> Vec<Resource> 
         .into()
 }
 
+/// Whether a sink's group gets its own rule. In a rule, `*` would mean all groups.
+fn needs_rule(connect: &Connect, cluster: &Cluster, group: &str) -> bool {
+    let namespace = crds::resource::key(Kind::Connect, &connect.metadata).namespace;
+    !group.starts_with(&format!("{}.", connect.group_id()))
+        && group != "*"
+        && (1..=255).contains(&group.len())
+        // Any other name would make the User invalid.
+        && !group.contains(crds::invisible::is_invisible)
+        && Scope::for_namespace(&namespace, cluster).covers(group)
+}
+
+/// Returns the groups of sinks that get their own rules.
+pub(crate) fn sink_groups(
+    connect: &Connect,
+    cluster: &Cluster,
+    resources: &Resources,
+) -> BTreeSet<String> {
+    let key = crds::resource::key(Kind::Connect, &connect.metadata);
+    let groups =
+        resources.connectors(&key).filter_map(|connector| connector.status.as_ref()?.group.clone());
+    groups.filter(|group| needs_rule(connect, cluster, group)).take(SINK_GROUPS_MAX).collect()
+}
+
+pub(crate) fn user_key(connect: &Connect) -> Key {
+    Key { name: connect.object_name(), ..crds::resource::key(Kind::User, &connect.metadata) }
+}
+
+/// Returns the generation of the workers' User that has been applied to the brokers.
+pub(crate) fn applied_user(connect: &Connect, resources: &Resources) -> Option<i64> {
+    conditions::get(resources.get(&user_key(connect))?.conditions(), READY)?.observed_generation
+}
+
+/// Whether the workers' User has yet to get its rule for a sink's group.
+pub(crate) fn awaits_rule(
+    connect: &Connect,
+    cluster: &Cluster,
+    resources: &Resources,
+    group: &str,
+) -> bool {
+    let Some(Resource::User(user)) = resources.get(&user_key(connect)).map(AsRef::as_ref) else {
+        return false;
+    };
+    let has_rule = user.spec.acls.iter().any(|rule| rule.name.as_deref() == Some(group));
+    needs_rule(connect, cluster, group)
+        && (!has_rule || applied_user(connect, resources) != user.metadata.generation)
+}
+
 /// Returns the workers' User, if the listener has a login.
-pub(crate) fn user(connect: &Connect, listener: &Listener) -> Option<Resource> {
+pub(crate) fn user(
+    connect: &Connect,
+    listener: &Listener,
+    sink_groups: &BTreeSet<String>,
+) -> Option<Resource> {
     let type_ = match listener.authentication_type()? {
         AuthenticationType::Tls => "TLS",
         _ => "SCRAM",
@@ -75,6 +131,7 @@ pub(crate) fn user(connect: &Connect, listener: &Listener) -> Option<Resource> {
     acls.push(rule("TransactionalId", &format!("connect-cluster-{id}"), false, &["Write"]));
     // Resetting a sink deletes its group.
     acls.push(rule("Group", &format!("{id}."), true, &["Read", "Delete"]));
+    acls.extend(sink_groups.iter().map(|group| rule("Group", group, false, &["Read", "Delete"])));
     // Connect names the transactions of source tasks `GROUP-CONNECTOR-TASK`. Some sinks have their own.
     acls.extend(
         ['-', '.'].map(|it| rule("TransactionalId", &format!("{id}{it}"), true, &["Write"])),

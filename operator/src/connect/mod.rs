@@ -4,13 +4,18 @@
 use crds::Connect;
 use crds::connect::ConnectReason;
 
-use crate::platform::PlatformError;
+use crate::platform::{PlatformError, WorkerRevision};
 
+pub mod api;
 pub(crate) mod client;
 pub(crate) mod dependents;
+pub mod login;
 pub(crate) mod references;
-pub(crate) mod rest;
+pub mod rest;
+pub(crate) mod revisions;
 pub(crate) mod settings;
+pub(crate) mod stored;
+pub(crate) mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +25,14 @@ pub use settings::check_setting;
 /// The key of the workers' settings in their Secret.
 pub const PROPERTIES_FILE: &str = "worker.properties";
 const LOGGING_FILE: &str = "log4j2.properties";
+/// Kafka 3.9 has Log4j 1.
+const OLD_LOGGING_FILE: &str = "log4j.properties";
+/// The file that gives the workers' user a name. Hadoop's client fails without one.
+pub(crate) const USERS_FILE: &str = "passwd";
+/// The user and group of Apache's image.
+pub(crate) const USER_ID: i64 = 1000;
+/// The REST port of the workers' pods.
+pub const REST_PORT: u16 = 8083;
 
 /// The reason and message of a `Ready` condition.
 pub(crate) type Problem = (ConnectReason, String);
@@ -43,14 +56,34 @@ pub fn values_secret_name(connect: &Connect) -> String {
 }
 
 /// Returns the arguments of `java` that start a worker.
-pub fn java_arguments(kafka_home: &str, settings_dir: &str) -> Vec<String> {
-    vec![
+pub fn java_arguments(
+    kafka_home: &str,
+    settings_dir: &str,
+    revision: &WorkerRevision,
+) -> Vec<String> {
+    let mut arguments = vec![
         "-XX:+ExitOnOutOfMemoryError".to_owned(),
         "-Djava.awt.headless=true".to_owned(),
         format!("-Dlog4j2.configurationFile={settings_dir}/{LOGGING_FILE}"),
+    ];
+    if revision.has_file(OLD_LOGGING_FILE) {
+        arguments
+            .push(format!("-Dlog4j.configuration={}", file_url(settings_dir, OLD_LOGGING_FILE)));
+    }
+    if revision.has_file(login::SECURITY_FILE) {
+        arguments
+            .push(format!("-Djava.security.properties={settings_dir}/{}", login::SECURITY_FILE));
+    }
+    arguments.extend([
         "-cp".to_owned(),
         format!("{kafka_home}/libs/*"),
         "org.apache.kafka.connect.cli.ConnectDistributed".to_owned(),
         format!("{settings_dir}/{PROPERTIES_FILE}"),
-    ]
+    ]);
+    arguments
+}
+
+fn file_url(directory: &str, name: &str) -> String {
+    let segments: Vec<String> = directory.split('/').map(rest::path_segment).collect();
+    format!("file:{}/{name}", segments.join("/"))
 }

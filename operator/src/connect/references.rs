@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use aws_lc_rs::hmac;
-use crds::{Connect, Kind};
+use crds::{Connect, Connector, Kind};
 use serde::{Deserialize, Serialize};
 
 use super::client::PUBLIC_KEYS;
+use super::settings::PROVIDER;
 use crate::platform::PlatformError;
 use crate::security::SecurityPlatform;
 use crate::security::secret::{Data, read_referenced};
@@ -14,7 +15,17 @@ use crate::security::secret::{Data, read_referenced};
 const CAUSE_CHARS_MAX: usize = 400;
 /// The usual names of the providers of Kafka and Strimzi that workers lack by default. Other names are
 /// not refused, because connectors use the same syntax for their own templates.
-const FOREIGN_PROVIDERS: [&str; 5] = ["secrets", "configmaps", "file", "directory", "dir"];
+const FOREIGN_PROVIDERS: [&str; 9] = [
+    "secret",
+    "secrets",
+    "configmaps",
+    "file",
+    "directory",
+    "dir",
+    "strimzidir",
+    "strimzienv",
+    "strimzifile",
+];
 
 /// A part of a setting's value.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,8 +58,62 @@ pub(super) fn parse(mut value: &str) -> Result<Vec<Part<'_>>, &'static str> {
 /// Returns the names of the config providers that a value refers to. Connect passes a reference to an
 /// unknown provider on as text, so a database would be sent it as the password.
 pub fn providers(value: &str) -> impl Iterator<Item = &str> {
+    references(value).map(|(provider, _)| provider)
+}
+
+/// Returns the provider of each reference, and the text that follows it.
+fn references(value: &str) -> impl Iterator<Item = (&str, &str)> {
     let references = value.split("${").skip(1).filter_map(|it| it.split_once('}'));
-    references.filter_map(|(reference, _)| Some(reference.split_once(':')?.0))
+    references.filter_map(|(reference, _)| reference.split_once(':'))
+}
+
+/// Whether the workers have this provider, and the user supplies its values.
+pub(crate) fn has_provider(connect: &Connect, name: &str) -> bool {
+    let configured = connect.spec.config.get("config.providers");
+    name == "env" || configured.is_some_and(|list| list.split(',').any(|it| it.trim() == name))
+}
+
+fn lacks_provider(connect: &Connect, name: &str) -> bool {
+    FOREIGN_PROVIDERS.contains(&name) && !has_provider(connect, name)
+}
+
+/// What the workers can put in the place of a reference. They pass any other reference to the task as text.
+pub(crate) struct Resolvable<'a> {
+    pub(crate) connect: &'a Connect,
+    /// The directory with the values, and its files.
+    pub(crate) directory: &'a str,
+    pub(crate) files: &'a Data,
+}
+
+impl Resolvable<'_> {
+    /// Returns a setting of a stored configuration that the workers cannot resolve.
+    pub(crate) fn unresolved<'c>(
+        &self,
+        config: &'c Data,
+        declared: Option<&Connector>,
+    ) -> Option<&'c str> {
+        // An unknown name is a connector's own template if the Connector still uses it.
+        let is_abandoned = |provider: &str| {
+            declared.is_some_and(|connector| {
+                connector
+                    .spec
+                    .config
+                    .values()
+                    .flat_map(|value| providers(value))
+                    .all(|used| used != provider)
+            })
+        };
+        let is_unresolved = |(provider, target): (&str, &str)| {
+            if provider == PROVIDER {
+                let (directory, file) = target.rsplit_once(':').unwrap_or_default();
+                return directory != self.directory || !self.files.contains_key(file);
+            }
+            !has_provider(self.connect, provider)
+                && (FOREIGN_PROVIDERS.contains(&provider) || is_abandoned(provider))
+        };
+        let (setting, _) = config.iter().find(|(_, value)| references(value).any(is_unresolved))?;
+        Some(setting)
+    }
 }
 
 /// Under `klamm up` the name becomes a path, so it must not leave the namespace's directory.
@@ -77,7 +142,9 @@ impl Sources<'_> {
         for (setting, value) in settings {
             let invalid =
                 |cause: &str| PlatformError::Invalid(format!("spec.config[{setting:?}]: {cause}"));
-            if let Some(name) = providers(value).find(|it| self.lacks_provider(it)) {
+            if let Some(name) =
+                providers(value).find(|it| *it != "secret" && lacks_provider(self.connect, it))
+            {
                 return Err(invalid(&format!(
                     "the workers have no config provider {name:?}; hint: write ${{secret:NAME:KEY}}"
                 )));
@@ -109,12 +176,6 @@ impl Sources<'_> {
         Ok(expanded)
     }
 
-    fn lacks_provider(&self, name: &str) -> bool {
-        let configured = self.connect.spec.config.get("config.providers");
-        FOREIGN_PROVIDERS.contains(&name)
-            && !configured.is_some_and(|list| list.split(',').any(|it| it.trim() == name))
-    }
-
     async fn read(&self, name: &str, key: &str) -> Result<String, PlatformError> {
         let connect = crds::resource::key(Kind::Connect, &self.connect.metadata);
         let matches = |pattern: &String| {
@@ -140,16 +201,21 @@ pub(crate) struct Salt(String);
 
 impl Salt {
     pub(crate) fn random() -> Result<Self, PlatformError> {
-        let mut bytes = [0; 16];
-        aws_lc_rs::rand::fill(&mut bytes)
-            .map_err(|_| PlatformError::Failed("the random number generator failed".to_owned()))?;
-        Ok(Self(hex(&bytes)))
+        random_text().map(Self)
     }
 
     pub(crate) fn digest(&self, text: &str) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
         hex(&hmac::sign(&key, text.as_bytes()).as_ref()[..8])
     }
+}
+
+/// Returns 128 random bits.
+pub(super) fn random_text() -> Result<String, PlatformError> {
+    let mut bytes = [0; 16];
+    aws_lc_rs::rand::fill(&mut bytes)
+        .map_err(|_| PlatformError::Failed("the random number generator failed".to_owned()))?;
+    Ok(hex(&bytes))
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -3,7 +3,7 @@
 use crds::Connect;
 use serde::{Deserialize, Serialize};
 
-use super::{LOGGING_FILE, PROPERTIES_FILE, client};
+use super::{LOGGING_FILE, OLD_LOGGING_FILE, PROPERTIES_FILE, USER_ID, USERS_FILE, client};
 use crate::platform::WorkerLayout;
 use crate::security::secret::Data;
 use crate::security::settings::java_properties;
@@ -87,7 +87,7 @@ pub fn check_setting(key: &str) -> Result<(), String> {
     }
 }
 
-/// Returns the files of the workers' Secret. `config` is `spec.config` with its references expanded.
+/// Returns the files that every worker has. `config` is `spec.config` with its references expanded.
 pub(crate) fn files(
     connect: &Connect,
     config: Data,
@@ -157,9 +157,28 @@ pub(crate) fn files(
     ])
 }
 
-fn logging(connect: &Connect) -> String {
+/// Returns the files that adapt a worker to its image.
+pub(super) fn image_files(connect: &Connect) -> Data {
+    let old_logging = format!(
+        "log4j.rootLogger={}, out\n\
+         log4j.appender.out=org.apache.log4j.ConsoleAppender\n\
+         log4j.appender.out.layout=org.apache.log4j.PatternLayout\n\
+         log4j.appender.out.layout.ConversionPattern=%d{{ISO8601}} %p %X{{connector.context}}%m (%c)%n\n\
+         log4j.logger.org.apache.kafka.connect.runtime.rest.RestServer=warn\n\
+         log4j.logger.org.reflections=error\n",
+        log_level(connect)
+    );
+    let users = format!("root:x:0:0::/root:/bin/sh\nappuser:x:{USER_ID}:{USER_ID}::/tmp:/bin/sh\n");
+    Data::from([(OLD_LOGGING_FILE.to_owned(), old_logging), (USERS_FILE.to_owned(), users)])
+}
+
+fn log_level(connect: &Connect) -> &str {
     let filter = connect.spec.template.as_ref().and_then(|it| it.log_level.as_deref());
-    let level = filter.and_then(|it| it.split(',').rfind(|it| !it.contains('='))).unwrap_or("info");
+    filter.and_then(|it| it.split(',').rfind(|it| !it.contains('='))).unwrap_or("info")
+}
+
+fn logging(connect: &Connect) -> String {
+    let level = log_level(connect);
     // The REST server would log each of the operator's polls.
     format!(
         "rootLogger.level={level}\n\

@@ -2,7 +2,7 @@
 
 use crds::{Connect, Resource};
 
-use super::references::{Part, Redactor, parse};
+use super::references::{Part, Redactor, Resolvable, parse};
 use super::settings::{self, ExactlyOnce};
 use super::{PROPERTIES_FILE, check_setting, failure_cause, providers};
 use crate::platform::WorkerLayout;
@@ -113,4 +113,58 @@ fn every_client_of_a_worker_gets_the_credential() {
     ] {
         assert!(files[PROPERTIES_FILE].lines().any(|it| it == line), "{line}");
     }
+}
+
+#[test]
+fn references_that_workers_would_pass_on_as_text_are_found() {
+    let connect = connect("config: {config.providers: file}");
+    let files = Data::from([("known".to_owned(), String::new())]);
+    let resolvable = Resolvable { connect: &connect, directory: "/values", files: &files };
+    let spec = serde_json::json!({ "connectRef": { "name": "etl" }, "class": "A", "config": { "a": "${date:now}" } });
+    let declared = crds::Connector::new("a", serde_json::from_value(spec).unwrap());
+    for (value, is_resolved) in [
+        ("${klamm:/values:known} ${env:A} ${file:/a:b} ${topic} ${date:now:yyyy}", true),
+        ("${klamm:/values:gone}", false),
+        ("${klamm:/moved:known}", false),
+        ("${secrets:shop/db:password}", false),
+        ("${k8s:db:password}", false),
+    ] {
+        let config = Data::from([("a".to_owned(), value.to_owned())]);
+        assert_eq!(
+            resolvable.unresolved(&config, Some(&declared)).is_none(),
+            is_resolved,
+            "{value}"
+        );
+    }
+}
+
+#[test]
+fn stored_connectors_are_read_from_a_compacted_topic() {
+    let config = Some(r#"{"properties":{"a":"${b:c}","d":"e","f":null}}"#);
+    let mut stored = super::stored::StoredConnectors::default();
+    for (key, value) in [
+        ("target-state-a-1", Some(r#"{"state":"PAUSED","state.v2":"STOPPED"}"#)),
+        ("task-a-1-0", config),
+        ("task-a-1-1", config),
+        ("commit-a-1", Some(r#"{"tasks":1}"#)),
+        ("connector-a-1", config),
+        ("connector-a-1", Some("damaged")),
+        ("connector-gone", config),
+        ("connector-gone", None),
+    ] {
+        stored.apply(key, value.map(str::as_bytes));
+    }
+    assert_eq!(Vec::from_iter(stored.0.keys()), ["a-1"]);
+    let connector = &stored.0["a-1"];
+    assert!(connector.is_idle && connector.tasks.len() == 1);
+    assert_eq!(connector.config, Some(Data::from([("a".to_owned(), "${b:c}".to_owned())])));
+}
+
+#[test]
+fn a_list_from_the_api_server_is_joined() {
+    let config = serde_json::json!({ "topics": ["a", "b"], "pipeline": [{ "a": 1 }] });
+    let spec =
+        serde_json::json!({ "connectRef": { "name": "etl" }, "class": "A", "config": config });
+    let spec: crds::ConnectorSpec = serde_json::from_value(spec).unwrap();
+    assert_eq!(Vec::from_iter(spec.config.values()), [r#"[{"a":1}]"#, "a,b"]);
 }

@@ -1,65 +1,179 @@
-//! Decides when a connector changes its state, and when it is restarted. Performs no I/O.
+//! Decides the next requests for a connector. Performs no I/O.
+//!
+//! ```text
+//! validate ─▶ for a reset: stop, delete the offsets ─▶ submit ─▶ resume
+//! ```
 
-use std::time::Duration;
+use crds::connect::connector::DesiredConnectorState::{self, Paused, Running, Stopped};
 
-use crds::connect::connector::DesiredConnectorState;
+use super::{Problem, applying};
+use crate::connect::api::{Report, State};
+use crate::security::secret::Data;
 
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-/// With the polling interval, this restarts a task within ten seconds after its cause has ended.
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// How long a restarted task must run to count as recovered. Many fail only at their first record.
-const RECOVERY: Duration = Duration::from_secs(10);
+/// What the resource asks for.
+#[derive(Clone, Debug)]
+pub(super) enum Goal {
+    /// The workers have the declared configuration.
+    Reached,
+    /// They are to get this one.
+    Configured { config: Data, group: Option<String>, resets_offsets: bool },
+    /// The declared configuration cannot be sent now.
+    Blocked(Problem),
+    Removed {
+        deletes_offsets: bool,
+        /// Whether there is still time to let the tasks commit.
+        awaits_tasks: bool,
+        retention: Option<String>,
+    },
+}
 
-/// The state as the REST API names it.
-pub(super) fn state_name(state: DesiredConnectorState) -> &'static str {
-    match state {
-        DesiredConnectorState::Running => "RUNNING",
-        DesiredConnectorState::Paused => "PAUSED",
-        DesiredConnectorState::Stopped => "STOPPED",
+/// How far the requests for the goal have come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Stage {
+    #[default]
+    New,
+    Validating,
+    Validated,
+    DeletingOffsets,
+    OffsetsDeleted,
+    Submitting,
+    /// A request has failed, and the next attempt is not due yet.
+    BackingOff,
+}
+
+impl Stage {
+    /// Whether the workers may carry out a request at any moment. It cannot be withdrawn.
+    pub(super) fn is_writing(self) -> bool {
+        matches!(self, Self::DeletingOffsets | Self::Submitting)
     }
 }
 
-/// Returns the action that takes a connector from `observed` to `desired`, if one is needed.
-pub(super) fn transition(observed: &str, desired: DesiredConnectorState) -> Option<&'static str> {
-    match (desired, observed) {
-        (_, "UNASSIGNED" | "RESTARTING" | "") => None,
-        _ if observed == state_name(desired) => None,
-        // A connector that fails to stop or pause hides its target state, so a failed one is resumed too.
-        (DesiredConnectorState::Running, _) => Some("resume"),
-        (DesiredConnectorState::Paused, _) => Some("pause"),
-        (DesiredConnectorState::Stopped, _) => Some("stop"),
+#[derive(Clone, Debug)]
+pub(super) struct Observed {
+    pub(super) exists: bool,
+    pub(super) report: Report,
+    /// Whether the connector or a task has a reference that the workers cannot resolve.
+    pub(super) has_unresolved_reference: bool,
+    pub(super) goal: Goal,
+    pub(super) stage: Stage,
+    /// Why the last attempt to reach this goal failed.
+    pub(super) rejection: Option<Problem>,
+    pub(super) is_restart_due: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    SetState(DesiredConnectorState),
+    RestartFailed,
+    Validate,
+    DeleteOffsets,
+    Submit,
+    Remove,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) steps: Vec<Step>,
+    /// Why the goal is not reached.
+    pub(super) unfinished: Option<Problem>,
+}
+
+/// Whether a request to stop or pause is to be sent. It depends on nothing else, so it precedes the observation.
+pub(super) fn must_halt(report: &Report, desired: DesiredConnectorState) -> bool {
+    match desired {
+        Running => false,
+        Paused => !matches!(report.connector.state, State::Paused | State::Stopped),
+        Stopped => report.connector.state != State::Stopped,
     }
 }
 
-/// The recent failures of a connector and its tasks.
-#[derive(Default)]
-pub(super) struct Failures {
-    /// The last cause, and when it was last seen.
-    last: Option<(String, Duration)>,
-    backoff: Duration,
-    restart_at: Duration,
-}
-
-impl Failures {
-    /// Records what the workers report now, and returns whether to restart what has failed.
-    pub(super) fn observe(&mut self, cause: Option<String>, now: Duration) -> bool {
-        let Some(cause) = cause else {
-            if self.last.as_ref().is_some_and(|(_, at)| now >= *at + RECOVERY) {
-                *self = Self::default();
-            }
-            return false;
-        };
-        self.last = Some((cause, now));
-        if now < self.restart_at {
-            return false;
+pub(super) fn plan(observed: &Observed, desired: DesiredConnectorState) -> Plan {
+    let mut plan = Plan::default();
+    // Stopping also discards the tasks' configurations, which pausing keeps.
+    let is_safe = !observed.has_unresolved_reference;
+    if !is_safe {
+        plan.stop(observed);
+    }
+    let is_rejected = observed.rejection.is_some()
+        && matches!(observed.stage, Stage::BackingOff | Stage::Validating);
+    let keeps_config = match &observed.goal {
+        Goal::Reached | Goal::Blocked(_) => !observed.stage.is_writing(),
+        Goal::Configured { .. } => is_rejected,
+        Goal::Removed { .. } => false,
+    };
+    if observed.exists && observed.is_restart_due && keeps_config && is_safe && desired == Running {
+        plan.steps.push(Step::RestartFailed);
+    }
+    match &observed.goal {
+        Goal::Blocked(problem) => {
+            plan.unfinished = Some(problem.clone());
+            return plan;
         }
-        self.backoff = (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
-        self.restart_at = now + self.backoff;
-        true
+        Goal::Removed { deletes_offsets, awaits_tasks, .. } => {
+            plan.remove(observed, *deletes_offsets, *awaits_tasks)
+        }
+        _ if observed.stage.is_writing() => plan.wait("the workers are applying a change"),
+        Goal::Configured { resets_offsets, .. } => plan.configure(observed, *resets_offsets),
+        Goal::Reached if !is_safe => plan.wait("stopping tasks that lack the value of a Secret"),
+        // Only the declared configuration is resumed: the previous one may be why the connector was stopped.
+        Goal::Reached => match (observed.report.connector.state, desired) {
+            (State::Stopped, Running | Paused) | (State::Paused, Running) => {
+                plan.steps.push(Step::SetState(desired))
+            }
+            _ => {}
+        },
+    }
+    if plan.unfinished.is_some() && observed.rejection.is_some() {
+        plan.unfinished.clone_from(&observed.rejection);
+    }
+    plan
+}
+
+impl Plan {
+    fn wait(&mut self, message: &str) {
+        self.unfinished = Some(applying(message));
     }
 
-    /// The cause of a failure from which the connector has not recovered yet.
-    pub(super) fn cause(&self) -> Option<&str> {
-        self.last.as_ref().map(|(cause, _)| cause.as_str())
+    /// Returns whether the connector has come to rest. A failed one does not report that it was told to stop.
+    fn stop(&mut self, observed: &Observed) -> bool {
+        let state = observed.report.connector.state;
+        if state != State::Stopped && !self.steps.contains(&Step::SetState(Stopped)) {
+            self.steps.push(Step::SetState(Stopped));
+        }
+        matches!(state, State::Stopped | State::Failed) && observed.report.has_no_live_task()
+    }
+
+    fn delete_offsets(&mut self, observed: &Observed) {
+        if self.stop(observed) {
+            self.steps.push(Step::DeleteOffsets);
+        }
+        self.wait("stopping the connector to delete its offsets");
+    }
+
+    fn configure(&mut self, observed: &Observed, resets_offsets: bool) {
+        self.wait("the workers are validating the configuration");
+        match observed.stage {
+            Stage::New => self.steps.push(Step::Validate),
+            // The connector stays stopped until the token is stored, so repeating the deletion loses nothing.
+            Stage::Validated if resets_offsets && observed.exists => self.delete_offsets(observed),
+            Stage::Validated | Stage::OffsetsDeleted => self.steps.push(Step::Submit),
+            Stage::Validating | Stage::BackingOff | Stage::DeletingOffsets | Stage::Submitting => {}
+        }
+    }
+
+    fn remove(&mut self, observed: &Observed, deletes_offsets: bool, awaits_tasks: bool) {
+        if observed.stage.is_writing() || observed.stage == Stage::BackingOff {
+            // A configuration that arrived after the removal would create the connector again.
+            if observed.exists {
+                self.stop(observed);
+            }
+            self.wait("the workers are applying a change");
+        } else if observed.exists && deletes_offsets && observed.stage != Stage::OffsetsDeleted {
+            self.delete_offsets(observed);
+        } else if observed.exists && awaits_tasks && !self.stop(observed) {
+            self.wait("stopping the connector to delete it");
+        } else if observed.exists {
+            self.steps.push(Step::Remove);
+        }
     }
 }

@@ -1,59 +1,131 @@
 //! Converts what the workers report about a connector to its status. Performs no I/O.
 
-use crds::ConnectorStatus;
-use crds::connect::connector::{ConnectorReason, DesiredConnectorState, TaskStatus};
-use serde_json::Value;
+use crds::connect::connector::{
+    ConnectorFailure, ConnectorReason, DesiredConnectorState, TaskStatus,
+};
+use crds::{Connector, ConnectorStatus};
 
-use super::{Problem, plan};
+use super::offsets::MissingTopics;
+use super::{Problem, applying, restart};
+use crate::connect::api::{Instance, Report, State};
 use crate::connect::failure_cause;
 use crate::connect::references::Redactor;
+use crate::now::Now;
 
 const TASKS_MAX: usize = 256;
+const WORKER_CHARS_MAX: usize = 320;
 
-/// Copies the response of `GET /connectors/NAME/status`, and returns the first failure in it.
-pub(super) fn update(
-    status: &mut ConnectorStatus,
-    report: &Value,
-    redactor: &Redactor,
-) -> Option<String> {
-    let text = |value: &Value, limit: usize| {
-        value.as_str().map(|it| it.chars().take(limit).collect::<String>())
-    };
-    let error = |it: &Value| {
-        (it["state"] == "FAILED").then(|| {
-            redactor.apply(failure_cause(it["trace"].as_str().unwrap_or("no cause was reported")))
-        })
-    };
-    let task = |it: &Value| TaskStatus {
-        id: it["id"].as_i64().and_then(|id| i32::try_from(id).ok()).unwrap_or_default(),
-        state: text(&it["state"], 32).unwrap_or_default(),
-        worker: text(&it["worker_id"], 320).unwrap_or_default(),
-        error: error(it),
-    };
-    status.type_ = text(&report["type"], 32).or(status.type_.take());
-    status.state = text(&report["connector"]["state"], 32);
-    status.tasks =
-        report["tasks"].as_array().into_iter().flatten().take(TASKS_MAX).map(task).collect();
-    status.running_tasks = status.tasks.iter().map(|it| i32::from(it.state == "RUNNING")).sum();
-    let of_task = || {
-        status.tasks.iter().find_map(|it| Some(format!("task {}: {}", it.id, it.error.as_ref()?)))
-    };
-    error(&report["connector"]).map(|it| format!("the connector: {it}")).or_else(of_task)
+fn error(instance: &Instance, redactor: &Redactor) -> Option<String> {
+    let trace = instance.trace.as_deref().unwrap_or("no cause was reported");
+    (instance.state == State::Failed).then(|| redactor.apply(failure_cause(trace)))
 }
 
-/// The reason and message of `Ready`, for a connector that has its configuration and has not failed.
-pub(super) fn readiness(status: &ConnectorStatus, desired: DesiredConnectorState) -> Problem {
-    let (wanted, observed) =
-        (plan::state_name(desired), status.state.as_deref().unwrap_or("UNASSIGNED"));
-    if observed != wanted {
-        return (ConnectorReason::Applying, format!("the connector is {observed}"));
+pub(super) fn copy_report(
+    status: &mut ConnectorStatus,
+    report: Option<&Report>,
+    redactor: &Redactor,
+) {
+    let tasks = report.map_or(&[][..], |report| &report.tasks);
+    let task_status = |task: &Instance| TaskStatus {
+        id: task.id,
+        state: task.state.as_str().to_owned(),
+        worker: task
+            .worker_id
+            .as_deref()
+            .unwrap_or_default()
+            .chars()
+            .take(WORKER_CHARS_MAX)
+            .collect(),
+        error: error(task, redactor),
+    };
+    if let Some(report) = report {
+        status.type_ = Some(report.type_.as_str().to_owned());
     }
-    if let Some(task) = status.tasks.iter().find(|it| it.state != wanted && it.state != "FAILED") {
-        return (ConnectorReason::Applying, format!("task {} is {}", task.id, task.state));
+    status.state = report.map(|report| report.connector.state.as_str().to_owned());
+    status.tasks = tasks.iter().take(TASKS_MAX).map(task_status).collect();
+    status.running_tasks = tasks.iter().map(|task| i32::from(task.state == State::Running)).sum();
+}
+
+/// Returns the first failure in a report.
+pub(super) fn failure(report: &Report, redactor: &Redactor) -> Option<String> {
+    match error(&report.connector, redactor) {
+        Some(cause) => Some(format!("the connector: {cause}")),
+        None => report
+            .tasks
+            .iter()
+            .find_map(|task| Some(format!("task {}: {}", task.id, error(task, redactor)?))),
+    }
+}
+
+/// Whether the brokers' ACLs are the cause of a failure.
+pub(super) fn is_denial(cause: &str) -> bool {
+    ["Topic", "Group", "TransactionalId", "Cluster"]
+        .iter()
+        .any(|kind| cause.contains(&format!(": {kind}AuthorizationException")))
+}
+
+/// Returns the topics in the message of a `TopicAuthorizationException`. Brokers also refuse a missing topic like that,
+/// if the client may not create it.
+pub(super) fn denied_topics(cause: &str) -> impl Iterator<Item = &str> {
+    let list = cause
+        .split_once("Not authorized to access topics: [")
+        .and_then(|(_, rest)| rest.split_once(']'));
+    list.into_iter().flat_map(|(topics, _)| topics.split(", "))
+}
+
+fn failure_message(
+    connector: &Connector,
+    failure: &ConnectorFailure,
+    missing: &MissingTopics,
+) -> String {
+    let ConnectorFailure { cause, restarts, .. } = failure;
+    if denied_topics(cause).any(|topic| missing.topics.contains(topic)) {
+        return missing.message();
+    }
+    let outlook = match (&failure.restarted_at, &failure.next_restart_at) {
+        (Some(_), _) => "it runs again".to_owned(),
+        (None, Some(time)) => format!("restart {} is at {time}", restarts + 1),
+        (None, None) => "spec.autoRestart allows no further restart".to_owned(),
+    };
+    let hint = if is_denial(cause) {
+        "add the right to the Connect's spec.producer, consumer or acls"
+    } else {
+        let name = connector.metadata.name.as_deref().unwrap_or_default();
+        &format!(
+            "the worker's log has the stack trace; remove the cause, and run `klamm connector restart {name} --failed`"
+        )
+    };
+    format!("{cause} ({outlook}); hint: {hint}")
+}
+
+/// The reason and message of `Ready`, for a connector that has its configuration.
+pub(super) fn readiness(
+    connector: &Connector,
+    report: &Report,
+    failure: Option<&ConnectorFailure>,
+    missing: &MissingTopics,
+    now: Now,
+) -> Problem {
+    let desired = connector.spec.state;
+    if let Some(failure) = failure.filter(|failure| !restart::has_recovered(failure, now)) {
+        return (ConnectorReason::TaskFailed, failure_message(connector, failure, missing));
+    }
+    if report.connector.state != State::from(desired) {
+        return applying(&format!("the connector is {}", report.connector.state.as_str()));
+    }
+    if let Some(task) = report
+        .tasks
+        .iter()
+        .find(|task| ![State::from(desired), State::Failed].contains(&task.state))
+    {
+        return applying(&format!("task {} is {}", task.id, task.state.as_str()));
     }
     match desired {
-        DesiredConnectorState::Running if status.tasks.is_empty() => {
-            (ConnectorReason::Applying, "the connector has no tasks yet".to_owned())
+        DesiredConnectorState::Running if report.tasks.is_empty() => {
+            applying("the connector has no tasks yet")
+        }
+        DesiredConnectorState::Running if missing.is_blocking => {
+            (ConnectorReason::TopicNotFound, missing.message())
         }
         DesiredConnectorState::Running => (ConnectorReason::Running, String::new()),
         DesiredConnectorState::Paused => (ConnectorReason::Paused, String::new()),

@@ -3,16 +3,17 @@
 //! A file's name is a digest of its value. A rotation therefore changes the configuration, which restarts
 //! the tasks, and a rejected configuration leaves the files of the running one alone.
 
-use crds::Connect;
-use serde_json::{Value, json};
+use std::rc::Rc;
 
-use crate::connect::references::{Redactor, Salt};
+use crds::Connect;
+
+use crate::connect::references::{Redactor, Resolvable, Salt};
 use crate::connect::rest::{Rest, RestError};
 use crate::connect::settings::PROVIDER;
 use crate::connect::values_secret_name;
 use crate::platform::PlatformError;
 use crate::security::SecurityPlatform;
-use crate::security::secret::{Data, OwnedSecret};
+use crate::security::secret::{Data, OwnedSecret, Secret};
 
 /// The content of the file by which a worker shows that it has a set of values.
 const MARKER: &str = "KlammValuesDelivered";
@@ -28,6 +29,8 @@ pub(super) struct Values<'a> {
     /// The start of this connector's file names.
     prefix: String,
     desired: Data,
+    /// The whole Secret, as it was when this was opened.
+    stored: Rc<Secret>,
 }
 
 impl<'a> Values<'a> {
@@ -44,11 +47,15 @@ impl<'a> Values<'a> {
             || PlatformError::Failed(format!("waiting for Secret {}", values_secret_name(connect)));
         let salt: Salt = secret.state()?.ok_or_else(missing)?;
         let prefix = format!("{}.", salt.digest(connector));
-        let stored = secret.stored.iter().flat_map(|it| &it.data);
-        stored
-            .filter(|(name, _)| name.starts_with(&prefix))
-            .for_each(|(_, value)| redactor.add(value));
-        Ok(Self { security, connect, directory, salt, prefix, desired: Data::new() })
+        let stored = secret.stored.ok_or_else(missing)?;
+        for (_, value) in stored.data.iter().filter(|(name, _)| name.starts_with(&prefix)) {
+            redactor.add(value);
+        }
+        Ok(Self { security, connect, directory, salt, prefix, desired: Data::new(), stored })
+    }
+
+    pub(super) fn resolvable(&self) -> Resolvable<'_> {
+        Resolvable { connect: self.connect, directory: &self.directory, files: &self.stored.data }
     }
 
     /// Adds a value, and returns the text that a worker replaces with it.
@@ -68,15 +75,16 @@ impl<'a> Values<'a> {
         (!names.is_empty()).then(|| format!("{}{}.marker", self.prefix, self.salt.digest(&names)))
     }
 
-    /// Stores the added values. Of the connector's others, it keeps those that `running` refers to.
-    pub(super) async fn store(&self, running: &Data) -> Result<(), PlatformError> {
+    /// Stores the added values. Of the connector's others, it keeps those that the configurations `in_use` refer to.
+    pub(super) async fn store(&self, in_use: &[&Data]) -> Result<(), PlatformError> {
         let _guard = self.security.ledger_lock().lock().await;
         let mut secret =
             OwnedSecret::for_connect(self.security, self.connect, values_secret_name(self.connect))
                 .await?;
         let mut files = secret.stored.as_ref().map(|it| it.data.clone()).unwrap_or_default();
         files.retain(|name, _| {
-            !name.starts_with(&self.prefix) || running.values().any(|it| it.contains(name))
+            !name.starts_with(&self.prefix)
+                || in_use.iter().flat_map(|config| config.values()).any(|it| it.contains(name))
         });
         files.extend(self.desired.clone());
         files.extend(self.marker().map(|name| (name, MARKER.to_owned())));
@@ -92,19 +100,16 @@ impl<'a> Values<'a> {
     ///
     /// The API cannot list a worker's files. Validation resolves references, and names the class that it
     /// did not find, so this asks for a class whose name is in the marker file.
-    pub(super) async fn is_delivered(&self, rest: Rest<'_>) -> Result<bool, RestError> {
+    pub(super) async fn is_delivered(&self, rest: &Rest) -> Result<bool, RestError> {
         let Some(marker) = self.marker() else { return Ok(true) };
-        let body: Value =
-            json!({ "connector.class": format!("{}Probe", self.placeholder(&marker)) });
-        for workers in rest.workers.chunks(1) {
-            match (Rest { workers, ..rest })
-                .send("PUT", "/connector-plugins/Probe/config/validate", &body)
-                .await
-            {
+        for worker in rest.each_worker() {
+            match worker.probe_class(&self.placeholder(&marker)).await {
                 Err(RestError::Invalid(message) | RestError::Failed(message))
                     if message.contains(MARKER) => {}
                 Ok(response) if response.to_string().contains(MARKER) => {}
-                Err(error @ RestError::Unreachable(_)) => return Err(error),
+                Err(error @ (RestError::Unreachable(_) | RestError::Unauthorized)) => {
+                    return Err(error);
+                }
                 _ => return Ok(false),
             }
         }

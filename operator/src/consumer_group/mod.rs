@@ -30,6 +30,7 @@ mod status;
 
 pub use apply::apply;
 pub use lag::{Progress, summarize_lag};
+pub(crate) use observe::positions;
 pub use observe::{observe, oldest_unread_timestamp};
 pub use plan::plan;
 pub(crate) use plan::plan_wait_for_topic;

@@ -78,7 +78,7 @@ fn recent_reset(group: &ConsumerGroup, now: Now) -> Option<&str> {
     (last.phase == ResetPhase::Complete && is_recent).then_some(&*reset.token)
 }
 
-async fn positions(
+pub(crate) async fn positions(
     admin: &dyn Admin,
     names: BTreeSet<String>,
     committed: &BTreeMap<Partition, i64>,

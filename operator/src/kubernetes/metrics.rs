@@ -18,6 +18,7 @@ use client::connection::Observer;
 use collectors::{Chapter, Histogram, Program, Section, rows};
 use crds::cluster::{RESTART_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING, TIERED_STORAGE_READY};
 use crds::conditions::{ConditionStatus, READY, RECONCILING, STALLED, get};
+use crds::connect::connector::PROGRESSING;
 use crds::{Condition, Key, Kind};
 use world::ResourceUsage;
 use world::tasks::{Pool, blocking};
@@ -184,7 +185,7 @@ const SECTIONS: &[Section<Snapshot>] = &[
                 }
             };
 
-            /// 1 for each unhealthy condition: any condition of a Cluster, and `Stalled` or
+            /// 1 for each unhealthy condition: any condition of a Cluster, and `Stalled`, `Progressing` or
             /// `LagHealthy` of other resources. At most 200 series, Clusters first.
             Gauge operator_condition(resource, type, reason) = |snapshot, out| {
                 for (key, condition) in unhealthy_conditions(&snapshot.resources).take(MAX_CONDITION_SERIES) {
@@ -346,9 +347,9 @@ fn unhealthy_conditions(resources: &Resources) -> impl Iterator<Item = (&Key, &C
 
 fn is_unhealthy(kind: Kind, condition: &Condition) -> bool {
     let healthy = match (kind, condition.type_.as_str()) {
-        (Kind::Cluster, READY | TIERED_STORAGE_READY) | (Kind::ConsumerGroup, LAG_HEALTHY) => {
-            ConditionStatus::True
-        }
+        (Kind::Cluster, READY | TIERED_STORAGE_READY)
+        | (Kind::ConsumerGroup, LAG_HEALTHY)
+        | (Kind::Connector, PROGRESSING) => ConditionStatus::True,
         (_, STALLED)
         | (Kind::Cluster, RECONCILING | RESTART_PENDING | ROLLOUT_BLOCKED | STORAGE_PENDING) => {
             ConditionStatus::False

@@ -122,6 +122,19 @@ pub(super) fn is_running(pod: &Value) -> bool {
     !broker_container(&pod["status"]["containerStatuses"])["state"]["running"].is_null()
 }
 
+/// Whether the pod's broker ran for at least a minute, and exited within the last two.
+fn is_restarting_in_place(pod: &Value, now_ms: i64) -> bool {
+    let container = broker_container(&pod["status"]["containerStatuses"]);
+    let exit =
+        container["state"].get("terminated").unwrap_or(&container["lastState"]["terminated"]);
+    let time = |key: &str| exit[key].as_str().and_then(parse_rfc3339);
+    let (Some(started_ms), Some(finished_ms)) = (time("startedAt"), time("finishedAt")) else {
+        return false;
+    };
+    // A container that could not be started has the start time 0.
+    started_ms > 0 && finished_ms - started_ms >= 60_000 && now_ms - finished_ms < 120_000
+}
+
 /// Returns when the pod's broker was killed for lack of memory, if that is how it last terminated.
 pub(super) fn oom_killed_at(pod: &Value) -> Option<&Value> {
     let container = broker_container(&pod["status"]["containerStatuses"]);
@@ -418,6 +431,7 @@ pub(super) fn running_brokers(
             uid: meta["uid"].as_str().map(str::to_owned),
             is_ready,
             is_running,
+            is_restarting_in_place: is_restarting_in_place(pod, now_ms),
             is_fenced,
             is_terminating: is_terminating(pod),
             is_broker: node.is_broker(),

@@ -1,5 +1,7 @@
 //! What a platform provides for Kafka Connect.
 
+use std::collections::BTreeSet;
+
 use crds::{Connect, Resource};
 use world::World;
 
@@ -27,8 +29,16 @@ pub trait ConnectPlatform {
     fn worker_layout(&self, connect: &Connect) -> Result<WorkerLayout, PlatformError>;
 
     /// Runs the workers as declared, and restarts them one at a time if `revision` changes. Idempotent.
-    fn run_workers<'a>(&'a self, connect: &'a Connect, revision: &'a str)
-    -> PlatformFuture<'a, ()>;
+    fn run_workers<'a>(
+        &'a self,
+        connect: &'a Connect,
+        revision: &'a WorkerRevision,
+    ) -> PlatformFuture<'a, ()>;
+
+    /// Whether workers exist, and [`Self::run_workers`] would restart none of them.
+    fn keeps_workers(&self, _: &Connect, _: &WorkerRevision) -> bool {
+        false
+    }
 
     /// Stops the workers. Idempotent.
     fn stop_workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, ()>;
@@ -42,9 +52,31 @@ pub trait ConnectPlatform {
     }
 }
 
+/// One version of the workers' settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WorkerRevision {
+    /// The digest of the settings.
+    pub id: String,
+    /// The names of its own files. The workers of release 9820c811 have none, and share the Secret's other keys.
+    pub files: Vec<String>,
+}
+
+impl WorkerRevision {
+    /// Returns the key of a revision's file in the workers' Secret.
+    pub(crate) fn key(id: &str, file: &str) -> String {
+        format!("{id}.{file}")
+    }
+
+    pub(crate) fn has_file(&self, name: &str) -> bool {
+        self.files.iter().any(|file| file == name)
+    }
+}
+
 /// The paths and addresses in a worker's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WorkerLayout {
+    /// The directory with the files of a revision.
+    pub settings_dir: String,
     /// The directory with the values that connectors refer to.
     pub secrets_dir: String,
     /// The directory with one directory per plugin.
@@ -66,6 +98,8 @@ pub struct Workers {
     pub ready: Vec<(String, u16)>,
     /// The revision of the settings, if all desired workers are ready and run the last applied spec.
     pub settled_revision: Option<String>,
+    /// The revisions that existing workers would read again if they were restarted.
+    pub revisions: BTreeSet<String>,
     /// Why a worker does not run. It may quote the worker's log.
     pub failure: Option<String>,
     /// The label selector of the pods, if workers are pods.

@@ -17,7 +17,7 @@ use crate::security::SecurityPlatform;
 mod connect;
 mod resources;
 
-pub use connect::{ConnectPlatform, WorkerLayout, Workers};
+pub use connect::{ConnectPlatform, WorkerLayout, WorkerRevision, Workers};
 pub(crate) use resources::ResourceMap;
 pub use resources::Resources;
 
@@ -259,6 +259,8 @@ pub struct RunningNode {
     pub is_ready: bool,
     /// Whether the broker's process is running. If it is not, deleting the pod disrupts nothing.
     pub is_running: bool,
+    /// Whether the broker has just exited after a long run, so that its pod will probably start it again.
+    pub is_restarting_in_place: bool,
     /// Whether the pod is being deleted.
     pub is_terminating: bool,
     /// Whether the user asked to keep the broker stopped, while its pod and volume remain.

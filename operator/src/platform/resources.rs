@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use crds::{Cluster, Connect, Key, Kind, Mirror, Resource, Schema, User};
+use crds::{Cluster, Connect, Connector, Key, Kind, Mirror, Resource, Schema, User};
 use imbl::OrdMap;
 
 /// Resources by key. Copies share memory, and comparing two of them skips what they share.
@@ -113,6 +113,14 @@ impl Resources {
         parents
             .filter_map(|key| self.get(key).map(Rc::as_ref))
             .filter(move |it| it.cluster_key() == *cluster)
+    }
+
+    /// Returns the Connectors of a Connect.
+    pub(crate) fn connectors(&self, connect: &Key) -> impl Iterator<Item = &Connector> {
+        self.in_cluster(connect).filter_map(|(_, resource)| match &**resource {
+            Resource::Connector(connector) => Some(connector.as_ref()),
+            _ => None,
+        })
     }
 
     /// Returns the Users of a Cluster.

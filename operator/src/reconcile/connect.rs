@@ -6,39 +6,27 @@ use std::time::Duration;
 use crds::conditions::{READY, RECONCILING, STALLED};
 use crds::connect::ConnectReason;
 use crds::{Cluster, Connect, ConnectStatus, Key, Kind, Resource};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::kinds::ResourceState;
 use super::status::{emit_events, set_ready, write_status};
 use super::{ReconcileResult, Requeue};
-use crate::connect::references::{Redactor, Salt, Sources};
+use crate::connect::references::{Redactor, Resolvable, Salt, Sources};
 use crate::connect::rest::Rest;
-use crate::connect::settings::{self, ExactlyOnce};
+use crate::connect::revisions::{self, Published};
 use crate::connect::{
-    Problem, client, dependents, platform_problem, settings_secret_name, values_secret_name,
+    Problem, client, dependents, login, platform_problem, settings, stored, survey,
+    values_secret_name,
 };
 use crate::now::Now;
-use crate::platform::{ConnectPlatform, Platform, PlatformError, Resources, Workers};
+use crate::platform::{ConnectPlatform, Event, Platform, PlatformError, Resources, Workers};
 use crate::security::SecurityPlatform;
-use crate::security::secret::{Data, OwnedSecret};
+use crate::security::secret::{Data, OwnedSecret, read_referenced};
 use crate::tenancy::{self, DenialReason};
 
-/// The limits of the lists in the status.
-const ITEMS_MAX: usize = 256;
-const ITEM_CHARS_MAX: usize = 512;
 /// How often the lists are read from workers that have not changed.
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The state in the workers' Secret.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct StoredState {
-    salt: Salt,
-    exactly_once: ExactlyOnce,
-    /// The digest of the settings.
-    revision: String,
-}
+/// How long a deletion waits for workers to stop, besides their grace period. Those on a lost node never do.
+const STOP_MARGIN_SECONDS: i64 = 30;
 
 struct Context<'a> {
     platform: &'a dyn ConnectPlatform,
@@ -88,7 +76,7 @@ pub(super) async fn reconcile(
         redactor: Redactor::default(),
     };
     if connect.metadata.deletion_timestamp.is_some() {
-        return match ctx.delete(platform).await {
+        return match ctx.delete(platform, now).await {
             Ok(requeue) => ReconcileResult { requeue, ..ReconcileResult::RETRY },
             Err(error) => {
                 tracing::warn!(resource = %key, %error, "cannot delete the workers");
@@ -101,7 +89,7 @@ pub(super) async fn reconcile(
         ConnectStatus { observed_generation: connect.metadata.generation, ..old.clone() };
     let applied = match group_refusal(platform, connect).await {
         Some(problem) => Err(problem),
-        None => ctx.apply(&mut status).await,
+        None => ctx.apply(platform, &mut status).await,
     };
     let workers = ctx.platform.workers(connect).await.unwrap_or_default();
     status.replicas = workers.count;
@@ -112,13 +100,26 @@ pub(super) async fn reconcile(
         Err(problem) => problem,
     };
     let is_listed = state.listed_at.is_some_and(|at| now.tick < at + LIST_INTERVAL);
-    if !workers.ready.is_empty() && (!is_listed || status != old) {
-        ctx.list(&workers, &mut status).await;
+    if !workers.ready.is_empty()
+        && (!is_listed || status != old)
+        && let Ok(password) = login::read(security, connect).await
+    {
+        let rest = Rest {
+            world: connect_platform.world().clone(),
+            workers: workers.ready.clone(),
+            password,
+        };
+        survey::update_lists(&rest, connect, resources, &mut status).await;
+        survey::update_secured(&rest, connect, &mut status, now).await;
         state.listed_at = Some(now.tick);
+    }
+    if workers.count == 0 {
+        crds::conditions::clear(&mut status.conditions, crds::security::SECURED);
     }
     let (active, requeue) = match reason {
         ConnectReason::Running | ConnectReason::Stopped => (READY, Requeue::Settled),
         ConnectReason::Starting | ConnectReason::ClusterNotReady => (RECONCILING, Requeue::Soon),
+        ConnectReason::GroupInUse => (RECONCILING, Requeue::Settled),
         ConnectReason::StepFailed => (RECONCILING, Requeue::Retry),
         ConnectReason::Forbidden => (STALLED, Requeue::Retry),
         _ => (STALLED, Requeue::Settled),
@@ -141,15 +142,17 @@ pub(super) async fn reconcile(
 
 /// What the workers were told to run.
 struct Applied {
-    revision: String,
-    /// Whether the settings are those of the spec, and not a step towards them.
-    is_final: bool,
+    published: Published,
     /// A problem of a Topic or the User that does not stop running workers.
     problem: Option<Problem>,
 }
 
 impl Context<'_> {
-    async fn apply(&mut self, status: &mut ConnectStatus) -> Result<Applied, Problem> {
+    async fn apply(
+        &mut self,
+        platform: &dyn Platform,
+        status: &mut ConnectStatus,
+    ) -> Result<Applied, Problem> {
         let (connect, resource) = (self.connect, Resource::Connect(Box::new(self.connect.clone())));
         if !crds::admission::is_cluster_name(&self.key.name) {
             let limit = crds::admission::CLUSTER_NAME_MAX;
@@ -197,13 +200,78 @@ impl Context<'_> {
             problem => problem.filter(|(reason, _)| *reason != ConnectReason::Starting),
         };
         let client = client::settings(self.security, connect, cluster).await?;
-        let stored = self.write_secrets(&client, &workers).await.map_err(platform_problem)?;
-        self.platform.run_workers(connect, &stored.revision).await.map_err(platform_problem)?;
-        Ok(Applied {
-            is_final: stored.exactly_once == ExactlyOnce::of(connect),
-            revision: stored.revision,
-            problem,
-        })
+        let published = self.write_secrets(&client, &workers).await.map_err(platform_problem)?;
+        if workers.count == 0 && connect.spec.replicas > 0 {
+            self.prepare_start(platform, &resource.cluster_key()).await?;
+        }
+        self.platform.run_workers(connect, &published.revision).await.map_err(platform_problem)?;
+        if workers.settled_revision.as_ref() == Some(&published.revision.id) {
+            self.remove_dependents(&self.desired_dependents(cluster)?)
+                .await
+                .map_err(platform_problem)?;
+        }
+        Ok(Applied { published, problem })
+    }
+
+    /// Makes sure that new workers are alone in their group, and start no connector without its values.
+    async fn prepare_start(&self, platform: &dyn Platform, cluster: &Key) -> Result<(), Problem> {
+        let connect = self.connect;
+        let not_ready =
+            |error: crate::AdminError| (ConnectReason::ClusterNotReady, error.to_string());
+        let admin = self.security.admin_client(cluster).map_err(not_ready)?;
+        let id = connect.group_id();
+        let group = crate::Admin::describe_group(&admin, id.clone()).await.map_err(not_ready)?;
+        if group.is_some_and(|group| group.members > 0) {
+            let hint = "stop the previous workers; killed ones leave after their session timeout";
+            return Err((
+                ConnectReason::GroupInUse,
+                format!("group {id} has other members; hint: {hint}"),
+            ));
+        }
+        let topic = connect.storage_topics().configs;
+        let failed = |cause: String| (ConnectReason::StepFailed, format!("topic {topic}: {cause}"));
+        let connectors = stored::read(&admin, &topic).await.map_err(failed)?;
+        let layout = self.platform.worker_layout(connect).map_err(platform_problem)?;
+        let name = values_secret_name(connect);
+        self.security.forget_secret(&self.key.namespace, &name);
+        let values = read_referenced(self.security, &self.key.namespace, &name)
+            .await
+            .map_err(platform_problem)?;
+        let resolvable =
+            Resolvable { connect, directory: &layout.secrets_dir, files: &values.data };
+        for (name, connector) in connectors.0.iter().filter(|(_, connector)| !connector.is_idle) {
+            let Some(config) = &connector.config else { continue };
+            let declared = self
+                .resources
+                .connectors(&self.key)
+                .find(|declared| declared.connector_name() == name);
+            let in_tasks =
+                || connector.tasks.values().find_map(|task| resolvable.unresolved(task, None));
+            let Some(setting) = resolvable.unresolved(config, declared).or_else(in_tasks) else {
+                continue;
+            };
+            stored::pause(&admin, &topic, name).await.map_err(|error| failed(error.to_string()))?;
+            let message =
+                format!("paused {name:?} until a Connector supplies the value of {setting:?}");
+            platform.emit(Event {
+                regarding: self.key.clone(),
+                is_warning: declared.is_none(),
+                reason: ConnectReason::ConnectorPaused.as_str().to_owned(),
+                message: self.redactor.apply(&message),
+            });
+        }
+        Ok(())
+    }
+
+    fn desired_dependents(&self, cluster: &Cluster) -> Result<Vec<Resource>, Problem> {
+        let mut desired = dependents::topics(self.connect, self.resources);
+        let groups = dependents::sink_groups(self.connect, cluster, self.resources);
+        desired.extend(dependents::user(
+            self.connect,
+            &client::listener(self.connect, cluster)?,
+            &groups,
+        ));
+        Ok(desired)
     }
 
     async fn stop(&self, problem: Problem) -> Result<Applied, Problem> {
@@ -213,9 +281,17 @@ impl Context<'_> {
 
     /// Returns the most serious problem of the Topics and the User.
     async fn apply_dependents(&self, cluster: &Cluster) -> Result<Option<Problem>, Problem> {
-        let mut desired = dependents::topics(self.connect, self.resources);
-        desired.extend(dependents::user(self.connect, &client::listener(self.connect, cluster)?));
-        self.remove_dependents(&desired).await.map_err(platform_problem)?;
+        let desired = self.desired_dependents(cluster)?;
+        // After a change to a listener without a login, the User stays until the last worker has been replaced.
+        let mut kept = desired.clone();
+        if desired.iter().all(|resource| resource.kind() != Kind::User) {
+            kept.extend(
+                self.resources
+                    .get(&dependents::user_key(self.connect))
+                    .map(|user| Resource::clone(user)),
+            );
+        }
+        self.remove_dependents(&kept).await.map_err(platform_problem)?;
         for resource in desired.iter().filter(|it| dependents::is_generated_for(it, &self.key)) {
             match self.resources.get(&resource.key()) {
                 Some(old) if !dependents::is_generated_for(old, &self.key) => {
@@ -277,9 +353,8 @@ impl Context<'_> {
         &mut self,
         client: &Data,
         workers: &Workers,
-    ) -> Result<StoredState, PlatformError> {
+    ) -> Result<Published, PlatformError> {
         let (connect, redactor) = (self.connect, &mut self.redactor);
-        let layout = self.platform.worker_layout(connect)?;
         ["password", "tls.key"]
             .iter()
             .filter_map(|it| client.get(*it))
@@ -296,30 +371,12 @@ impl Context<'_> {
         if values.stored.is_none() {
             values.save(&Salt::random()?, Data::new()).await?;
         }
-        let mut secret =
-            OwnedSecret::for_connect(self.security, connect, settings_secret_name(connect)).await?;
-        let target = ExactlyOnce::of(connect);
-        let (salt, exactly_once) = match secret.state::<StoredState>()? {
-            // With one worker or none, two values never meet.
-            Some(stored) if workers.count <= 1 && connect.spec.replicas <= 1 => {
-                (stored.salt, target)
-            }
-            Some(stored) => {
-                let is_settled = workers.count == 0
-                    || workers.settled_revision.as_ref() == Some(&stored.revision);
-                (stored.salt, stored.exactly_once.step(target, is_settled))
-            }
-            None => (Salt::random()?, target),
-        };
-        let files = settings::files(connect, config, client, &layout, exactly_once);
-        let revision = salt.digest(&files.values().map(String::as_str).collect::<String>());
-        let state = StoredState { salt, exactly_once, revision };
-        secret.save(&state, files).await?;
-        Ok(state)
+        revisions::publish(self.platform, self.security, connect, config, client, workers).await
     }
 
     fn readiness(&self, applied: Applied, workers: &Workers) -> Problem {
-        let is_settled = applied.is_final && workers.settled_revision == Some(applied.revision);
+        let Published { revision, is_final } = applied.published;
+        let is_settled = is_final && workers.settled_revision == Some(revision.id);
         match (applied.problem, &workers.failure) {
             (Some(problem), _) => problem,
             (None, Some(failure)) => (ConnectReason::WorkerFailed, self.redactor.apply(failure)),
@@ -338,49 +395,8 @@ impl Context<'_> {
         }
     }
 
-    /// Updates the lists in the status. If a request fails, its list stays as it is.
-    async fn list(&self, workers: &Workers, status: &mut ConnectStatus) {
-        let rest = Rest { world: self.platform.world(), workers: &workers.ready };
-        let bounded = |mut items: Vec<String>| -> Vec<String> {
-            items.sort();
-            items
-                .iter()
-                .take(ITEMS_MAX)
-                .map(|it| it.chars().take(ITEM_CHARS_MAX).collect())
-                .collect()
-        };
-        if let Ok(Value::Array(plugins)) = rest.get("/connector-plugins").await {
-            let describe = |it: &Value| {
-                Some(format!(
-                    "{} {}",
-                    it["class"].as_str()?,
-                    it["version"].as_str().unwrap_or("unknown")
-                ))
-            };
-            status.plugins = bounded(plugins.iter().filter_map(describe).collect());
-        }
-        if let Ok(Value::Array(names)) = rest.get("/connectors").await {
-            let is_declared = |name: &str| {
-                let key = Key {
-                    kind: Kind::Connector,
-                    name: name.to_owned(),
-                    namespace: self.key.namespace.clone(),
-                };
-                self.resources.get(&key).is_some_and(|it| it.parent_key() == self.key)
-            };
-            status.unmanaged_connectors = bounded(
-                names
-                    .iter()
-                    .filter_map(Value::as_str)
-                    .filter(|it| !is_declared(it))
-                    .map(str::to_owned)
-                    .collect(),
-            );
-        }
-    }
-
     /// Connectors that are deleted together with the Connect go first, because they need its workers.
-    async fn delete(&self, platform: &dyn Platform) -> Result<Requeue, PlatformError> {
+    async fn delete(&self, platform: &dyn Platform, now: Now) -> Result<Requeue, PlatformError> {
         let mut connectors =
             self.resources.in_cluster(&self.key).filter(|(key, _)| key.kind == Kind::Connector);
         if connectors.any(|(_, it)| it.meta().deletion_timestamp.is_some())
@@ -389,6 +405,16 @@ impl Context<'_> {
             return Ok(Requeue::Soon);
         }
         self.platform.stop_workers(self.connect).await?;
+        // The workers need their User to commit their last offsets.
+        let grace =
+            self.connect.spec.template.clone().unwrap_or_default().termination_grace_period_seconds;
+        let deleted_at =
+            self.connect.metadata.deletion_timestamp.as_ref().map_or(0, |time| time.0.as_second());
+        if self.platform.workers(self.connect).await?.count > 0
+            && now.wall_ms / 1000 < deleted_at + grace + STOP_MARGIN_SECONDS
+        {
+            return Ok(Requeue::Soon);
+        }
         self.remove_dependents(&[]).await?;
         platform.remove_finalizer(&self.key).await?;
         Ok(Requeue::Settled)

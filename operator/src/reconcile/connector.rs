@@ -2,17 +2,17 @@
 
 use crds::conditions::{self, READY, RECONCILING, STALLED};
 use crds::connect::ConnectReason;
-use crds::connect::connector::ConnectorReason;
+use crds::connect::connector::{ConnectorReason, PROGRESSING};
 use crds::resource::cluster_key;
 use crds::{Connector, ConnectorStatus, Kind, Resource};
 
 use super::kinds::ResourceState;
 use super::status::{emit_events, emit_retained, set_ready, write_status};
 use super::{ReconcileResult, Requeue};
+use crate::connect::login;
 use crate::connect::references::Redactor;
 use crate::connect::rest::Rest;
-use crate::connector::apply::Executor;
-use crate::connector::{Memory, Problem, check_group};
+use crate::connector::{Context, Memory, Outcome, Problem};
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 
@@ -27,6 +27,10 @@ pub(super) async fn reconcile(
     let old = connector.status.clone().unwrap_or_default();
     let mut status =
         ConnectorStatus { observed_generation: connector.metadata.generation, ..old.clone() };
+    // Declaring a connector that exists must not reset it, and neither must a restore that has lost the status.
+    if old.conditions.is_empty() {
+        status.initial_reset = connector.spec.reset.as_ref().map(|reset| reset.token.clone());
+    }
     let memory = state.connector.get_or_insert_default();
     let (reason, message) =
         match run(platform, connector, resources, (memory, &mut status), now).await {
@@ -40,15 +44,22 @@ pub(super) async fn reconcile(
     let (active, requeue) = match reason {
         Reason::Running | Reason::Paused | Reason::Stopped => (READY, Requeue::Settled),
         Reason::Applying => (RECONCILING, Requeue::Soon),
-        Reason::TaskFailed => (STALLED, Requeue::Soon),
+        Reason::Advancing | Reason::NoProgress | Reason::ProgressUnknown => {
+            unreachable!("these are reasons of {PROGRESSING}")
+        }
         Reason::ConnectNotReady | Reason::StepFailed => (RECONCILING, Requeue::Settled),
         Reason::InvalidConfig
         | Reason::InvalidSecret
         | Reason::ResetFailed
+        | Reason::TaskFailed
+        | Reason::TopicNotFound
+        | Reason::Conflict
         | Reason::ConnectNotFound => (STALLED, Requeue::Settled),
     };
     if matches!(reason, Reason::ConnectNotFound | Reason::ConnectNotReady) {
         (status.state, status.tasks, status.running_tasks) = (None, Vec::new(), 0);
+        status.progress = None;
+        conditions::clear(&mut status.conditions, PROGRESSING);
     }
     set_ready(
         &mut status.conditions,
@@ -70,6 +81,27 @@ pub(super) async fn reconcile(
     ReconcileResult { requeue, written, ..ReconcileResult::RETRY }
 }
 
+/// Returns the other Connector that manages the same connector. One that is being deleted hands it over.
+fn holder(connector: &Connector, resources: &Resources) -> Option<crds::Key> {
+    let rank = |declared: &Connector| {
+        let has_managed = declared.status.as_ref().is_some_and(|status| status.type_.is_some());
+        let meta = &declared.metadata;
+        (
+            meta.deletion_timestamp.is_some(),
+            !has_managed,
+            meta.creation_timestamp.clone(),
+            meta.name.clone(),
+        )
+    };
+    let connect = connector.connect_key();
+    let declaring = resources
+        .connectors(&connect)
+        .filter(|other| other.connector_name() == connector.connector_name());
+    let first = declaring.min_by_key(|other| rank(other))?;
+    (first.metadata.name != connector.metadata.name)
+        .then(|| crds::resource::key(Kind::Connector, &first.metadata))
+}
+
 /// Returns the reason and message of `Ready`, or `None` once a deletion is complete.
 async fn run(
     platform: &dyn Platform,
@@ -86,6 +118,15 @@ async fn run(
         return (!is_deleted)
             .then(|| (ConnectorReason::ConnectNotFound, format!("{key} does not exist")));
     };
+    if let Some(holder) = holder(connector, resources) {
+        // It resets nothing when it takes over.
+        status.initial_reset = connector.spec.reset.as_ref().map(|reset| reset.token.clone());
+        let hint =
+            "delete this resource, or delete that one to take over the connector and its offsets";
+        let message =
+            format!("connector {:?} belongs to {holder}; hint: {hint}", connector.connector_name());
+        return (!is_deleted).then_some((ConnectorReason::Conflict, message));
+    }
     let workers = workers_platform.workers(connect).await.unwrap_or_default();
     let cluster_key = cluster_key(&connect.spec.cluster_ref, &connect.metadata);
     let cluster = resources.cluster(&cluster_key);
@@ -110,21 +151,28 @@ async fn run(
             format!("{key} has no ready worker{cause}; hint: {hint}"),
         ));
     };
-    let rest = Rest { world: workers_platform.world(), workers: &workers.ready };
-    let mut executor = Executor {
-        platform: workers_platform,
-        admin: platform.admin(&cluster_key),
+    let password = match login::read(security, connect).await {
+        Ok(password) => password,
+        Err(error) => return Some((ConnectorReason::StepFailed, error.to_string())),
+    };
+    let mut context = Context {
+        platform,
+        workers: workers_platform,
         security,
+        resources,
+        cluster,
         connect,
         connector,
-        rest,
+        rest: Rest { world: workers_platform.world().clone(), workers: workers.ready, password },
         memory,
+        status,
         redactor: Redactor::default(),
-        now: now.tick,
+        now,
     };
-    if is_deleted {
-        let result = executor.delete(cluster, status).await;
-        if let Ok(Some(reason)) = &result {
+    match context.reconcile().await {
+        Ok(Outcome::Status(problem)) | Err(problem) => Some(problem),
+        Ok(Outcome::Deleted { retention: None }) => None,
+        Ok(Outcome::Deleted { retention: Some(reason) }) => {
             let key = crds::resource::key(Kind::Connector, &connector.metadata);
             let reason = reason.split("; hint: ").next().unwrap_or_default();
             emit_retained(
@@ -132,11 +180,7 @@ async fn run(
                 cluster_key,
                 format!("{key} was deleted, but its offsets were kept because {reason}"),
             );
+            None
         }
-        return result.err();
     }
-    if let Err(message) = check_group(connector, connect, resources) {
-        return Some((ConnectorReason::InvalidConfig, message));
-    }
-    Some(executor.apply(cluster, status).await.unwrap_or_else(|problem| problem))
 }

@@ -74,6 +74,11 @@ pub(super) fn is_parent(key: &Key) -> bool {
     matches!(key.kind, Kind::Cluster | Kind::Connect)
 }
 
+/// Whether its reconcile calls Connect's workers, which can take minutes to respond.
+pub(super) fn is_detached(key: &Key) -> bool {
+    matches!(key.kind, Kind::Connect | Kind::Connector)
+}
+
 /// Observes a parent on behalf of its dependents.
 pub(super) async fn observe_parent(
     key: &Key,

@@ -10,12 +10,13 @@
 //! report a change that affects it.
 //!
 //! A pass reconciles parents first, and then at most [`MAX_RECONCILES_PER_PASS`] dependents: new
-//! and changed ones, followed by those that have waited longest.
+//! and changed ones, followed by those that have waited longest. It does not wait for the kinds that are `detached`.
 
 mod cluster;
 mod connect;
 mod connector;
 mod consumer_group;
+mod detached;
 mod kinds;
 mod mirror;
 mod queue;
@@ -78,6 +79,7 @@ pub struct Reconciler {
     changes: BTreeMap<Key, Changes>,
     /// The owners that the brokers have recorded, for the Clusters whose last update succeeded.
     owners: BTreeMap<Key, Owners>,
+    detached: detached::Detached,
 }
 
 /// The result of reconciling one resource.
@@ -99,6 +101,7 @@ impl Reconciler {
             queue: Queue::default(),
             changes: BTreeMap::new(),
             owners: BTreeMap::new(),
+            detached: detached::Detached::default(),
         }
     }
 
@@ -110,6 +113,7 @@ impl Reconciler {
             queue: Queue::default(),
             changes: BTreeMap::new(),
             owners: BTreeMap::new(),
+            detached: detached::Detached::default(),
         }
     }
 
@@ -250,6 +254,11 @@ impl Reconciler {
         now: Now,
         pass: &mut Pass,
     ) {
+        if schedule.task.is_some() {
+            schedule.due = now.tick + detached::POLL_INTERVAL;
+            self.queue.insert(key, schedule);
+            return;
+        }
         pass.reconciled += 1;
         pass.steps += result.steps;
         pass.written += usize::from(result.written);
@@ -269,6 +278,9 @@ impl Reconciler {
         now: Now,
     ) -> ReconcileResult {
         let key = resource.key();
+        if kinds::is_detached(&key) {
+            return self.detached.reconcile(&self.platform, resource, schedule);
+        }
         self.platform.reconcile_started(&key);
         let standing = self
             .owners

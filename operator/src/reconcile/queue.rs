@@ -8,7 +8,9 @@ use std::time::Duration;
 use crds::{Key, Resource};
 use imbl::ordmap::DiffItem;
 
+use super::detached::Finished;
 use super::kinds::{self, Changes, ResourceState};
+use crate::background::Background;
 use crate::platform::ResourceMap;
 
 /// A resource's next due time, and the state that is kept between its reconciles.
@@ -17,6 +19,8 @@ pub(super) struct Schedule {
     pub(super) due: Duration,
     pub(super) failures: u32,
     pub(super) state: ResourceState,
+    /// The running reconcile of a detached kind, which has the state meanwhile.
+    pub(super) task: Option<Background<Finished>>,
     /// The version of the resource that became idle, if it is idle.
     pub(super) idle_as: Option<Rc<Resource>>,
 }

@@ -76,6 +76,7 @@ impl SiblingWait {
         let missing = [
             TopicReason::ClusterNotFound.as_str(),
             ConnectorReason::ConnectNotFound.as_str(),
+            ConnectorReason::TopicNotFound.as_str(),
             GroupReason::DeadLetterTopicNotReady.as_str(),
             MirrorReason::InvalidSecret.as_str(),
         ];

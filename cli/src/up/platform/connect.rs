@@ -7,8 +7,13 @@ use std::time::Duration;
 
 use crds::{Connect, Key, Kind, Resource};
 use operator::Now;
-use operator::connect::{failure_cause, java_arguments, settings_secret_name, values_secret_name};
-use operator::platform::{ConnectPlatform, PlatformError, PlatformFuture, WorkerLayout, Workers};
+use operator::connect::rest::Rest;
+use operator::connect::{
+    failure_cause, java_arguments, login, settings_secret_name, values_secret_name,
+};
+use operator::platform::{
+    ConnectPlatform, PlatformError, PlatformFuture, WorkerLayout, WorkerRevision, Workers,
+};
 use world::World;
 
 use super::LocalPlatform;
@@ -91,9 +96,13 @@ impl LocalPlatform {
         futures_util::future::join_all(keys.iter().map(|key| self.stop_worker(key))).await;
     }
 
-    async fn run_worker(&self, connect: &Connect, revision: &str) -> Result<(), PlatformError> {
+    async fn run_worker(
+        &self,
+        connect: &Connect,
+        revision: &WorkerRevision,
+    ) -> Result<(), PlatformError> {
         let key = key_of(connect);
-        let desired = (revision.to_owned(), plugin_dirs(connect)?);
+        let desired = (revision.id.clone(), plugin_dirs(connect)?);
         if self.with_worker(&key, |it| it.started_with != desired) || connect.spec.replicas == 0 {
             self.stop_worker(&key).await;
             self.with_worker(&key, |it| it.started_with = desired.clone());
@@ -106,6 +115,9 @@ impl LocalPlatform {
             return Ok(());
         }
         let home = worker::find_kafka(&self.world).map_err(PlatformError::Invalid)?;
+        if connect.has_rest_login() {
+            worker::check_login_extension(&self.world, &home).map_err(PlatformError::Invalid)?;
+        }
         let (dir, settings) = (
             self.worker_dir(&key),
             self.secrets.namespace(&key.namespace).join(settings_secret_name(connect)),
@@ -120,7 +132,7 @@ impl LocalPlatform {
                 std::os::unix::fs::symlink(target, plugins.join(name))
             })?;
             Worker::start(
-                &java_arguments(&home.to_string_lossy(), &settings.to_string_lossy()),
+                &java_arguments(&home.to_string_lossy(), &settings.to_string_lossy(), revision),
                 &dir.join(LOG_FILE),
             )
         };
@@ -129,6 +141,18 @@ impl LocalPlatform {
         })?;
         self.with_worker(&key, |it| it.process = Some(process));
         Ok(())
+    }
+
+    async fn is_worker_healthy(&self, connect: &Connect, port: u16) -> bool {
+        let Ok(secret) =
+            self.secrets.read(&key_of(connect).namespace, &login::secret_name(connect))
+        else {
+            return false;
+        };
+        let password = secret.and_then(|mut secret| secret.data.remove(login::PASSWORD_KEY));
+        Rest { world: self.world.clone(), workers: vec![("127.0.0.1".to_owned(), port)], password }
+            .is_healthy()
+            .await
     }
 
     async fn observe_worker(&self, connect: &Connect) -> Workers {
@@ -148,24 +172,27 @@ impl LocalPlatform {
             (it.process.is_some() && !it.is_ready).then_some(it.port)
         });
         if let Some(port) = starting_at
-            && worker::is_healthy(&self.world, port).await
+            && self.is_worker_healthy(connect, port).await
         {
             self.with_worker(&key, |it| (it.is_ready, it.failure) = (it.process.is_some(), None));
         }
         self.with_worker(&key, |it| Workers {
-            delay: None,
             count: i32::from(it.process.is_some()),
             ready: Vec::from_iter(it.is_ready.then(|| ("127.0.0.1".to_owned(), it.port))),
             settled_revision: (it.is_ready || connect.spec.replicas == 0)
                 .then(|| it.started_with.0.clone()),
             failure: it.failure.as_ref().map(|(message, _)| message.clone()),
-            selector: None,
+            ..Workers::default()
         })
     }
 
     /// Removes the files that hold a deleted Connect's credentials.
     pub(super) fn remove_worker_secrets(&self, connect: &Connect) -> io::Result<()> {
-        let names = [settings_secret_name(connect), values_secret_name(connect)];
+        let names = [
+            settings_secret_name(connect),
+            values_secret_name(connect),
+            login::secret_name(connect),
+        ];
         names.iter().try_for_each(|name| self.secrets.remove(&key_of(connect), name))
     }
 }
@@ -194,13 +221,11 @@ impl ConnectPlatform for LocalPlatform {
                 .map_err(|error| PlatformError::Failed(format!("no port is free: {error}")))?;
             self.with_worker(&key, |it| it.port = address.port());
         }
+        let secret_dir =
+            |name| self.secrets.namespace(&key.namespace).join(name).display().to_string();
         Ok(WorkerLayout {
-            secrets_dir: self
-                .secrets
-                .namespace(&key.namespace)
-                .join(values_secret_name(connect))
-                .display()
-                .to_string(),
+            settings_dir: secret_dir(settings_secret_name(connect)),
+            secrets_dir: secret_dir(values_secret_name(connect)),
             plugins_dir: self.worker_dir(&key).join("plugins").display().to_string(),
             listener: format!("http://127.0.0.1:{}", self.with_worker(&key, |it| it.port)),
             advertised_host: "127.0.0.1".to_owned(),
@@ -210,7 +235,7 @@ impl ConnectPlatform for LocalPlatform {
     fn run_workers<'a>(
         &'a self,
         connect: &'a Connect,
-        revision: &'a str,
+        revision: &'a WorkerRevision,
     ) -> PlatformFuture<'a, ()> {
         Box::pin(self.run_worker(connect, revision))
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crds::{Cluster, Connect, Key, Kind, Resource};
 use operator::platform::{
     ConnectPlatform, Event, Limits, PlatformError, PlatformFuture, Resources, RunningBrokers,
-    WorkerLayout, Workers,
+    WorkerLayout, WorkerRevision, Workers,
 };
 use operator::security::{ActiveSecurity, Deployment, Reports, Secret, SecurityPlatform};
 use operator::{AdminError, Now, Platform};
@@ -218,10 +218,10 @@ impl ConnectPlatform for MemoryPlatform {
     fn run_workers<'a>(
         &'a self,
         connect: &'a Connect,
-        revision: &'a str,
+        revision: &'a WorkerRevision,
     ) -> PlatformFuture<'a, ()> {
         Box::pin(async move {
-            self.worker(connect).start(connect, revision).await;
+            self.worker(connect).start(connect, &revision.id).await;
             Ok(())
         })
     }

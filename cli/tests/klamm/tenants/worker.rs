@@ -95,6 +95,7 @@ impl Worker {
             ("POST", "connectors", _) => self.run_sink(body["config"].clone()).await,
             (_, _, None) => return (404, json!({})),
             ("GET", "config", Some(sink)) => return (200, sink),
+            ("GET", "tasks", _) => return (200, json!([])),
             ("PUT", "config", _) => self.run_sink(body).await,
             ("GET", "status", _) if self.is_sink_stopped.get() => {
                 return (200, json!({ "connector": { "state": "STOPPED" } }));
@@ -109,7 +110,10 @@ impl Worker {
             ("DELETE", "offsets", Some(sink)) => {
                 drop(self.admin.delete_group(sink[SINK_GROUP].as_str().unwrap().trim()).await);
             }
-            ("DELETE", "sink", _) => drop(self.sink.take()),
+            ("DELETE", "sink", _) => {
+                self.sink.take();
+                self.is_sink_stopped.set(false);
+            }
             (method, path, _) => {
                 panic!("the operator sent {method} {path}, which this test does not model")
             }

@@ -117,6 +117,17 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     if let Some(down) = console.filter(|it| it.reason == ClusterReason::ConsoleDown.as_str()) {
         findings.push(condition_finding(resource, down, Urgency::Soon, "console-down"));
     }
+    for (kind, type_, name) in [
+        ("Connector", crds::connect::connector::PROGRESSING, "connector-stalled"),
+        ("Connect", crds::security::SECURED, "connect-without-login"),
+    ] {
+        if let Some(condition) = conditions::get(&resource.conditions, type_)
+            && resource.kind == kind
+            && condition.status == ConditionStatus::False
+        {
+            findings.push(condition_finding(resource, condition, Urgency::Soon, name));
+        }
+    }
     if let Some(shared) = true_condition(crds::cluster::NODE_SHARED) {
         findings.push(condition_finding(resource, shared, Urgency::Sometime, "node-shared"));
     }

@@ -12,10 +12,11 @@ use super::diagnosis::pod;
 use super::{Kubernetes, pods, subset};
 use crate::cluster::render::{DECLARED_IMAGE_ANNOTATION, SETTINGS_ANNOTATION};
 use crate::platform::{
-    ConnectPlatform, Platform, PlatformError, PlatformFuture, WorkerLayout, Workers,
+    ConnectPlatform, Platform, PlatformError, PlatformFuture, WorkerLayout, WorkerRevision, Workers,
 };
 
 mod render;
+mod roll;
 
 /// Changing an annotation makes the kubelet refresh a pod's mounts.
 const VALUES_ANNOTATION: &str = "klamm.io/values-revision";
@@ -27,18 +28,10 @@ impl Kubernetes {
             .cluster_objects(kind, &crds::resource::key(Kind::Connect, &connect.metadata))
     }
 
-    async fn apply_workers(&self, connect: &Connect, revision: &str) -> Result<(), PlatformError> {
-        if let Some(plugin) =
-            connect.spec.plugins.iter().find(|it| it.image.is_none() && it.volume.is_none())
-        {
-            return Err(PlatformError::Invalid(format!(
-                "spec.plugins: {} needs an image or a volume on Kubernetes",
-                plugin.name
-            )));
-        }
+    fn render_workers(&self, connect: &Connect, revision: &WorkerRevision) -> Vec<Value> {
         // Upgrading the operator restarts no worker.
-        let set = self.worker_objects(WatchedKind::StatefulSet, connect).pop();
-        let set = set.filter(|it| {
+        let live = self.worker_objects(WatchedKind::StatefulSet, connect).pop();
+        let set = live.clone().filter(|it| {
             it["spec"]["template"]["metadata"]["annotations"][DECLARED_IMAGE_ANNOTATION].is_null()
         });
         let running = set
@@ -53,13 +46,36 @@ impl Kubernetes {
                 .annotations
                 .insert(DECLARED_IMAGE_ANNOTATION.to_owned(), image);
         }
-        let inputs = render::Inputs {
+        let mut inputs = render::Inputs {
             image: connect.spec.image.as_deref().or(running).unwrap_or(DEFAULT_IMAGE),
             revision,
+            partition: None,
             operator_namespace: &self.namespace,
             is_openshift: self.is_openshift.get(),
         };
-        for object in render::objects(&connect, &inputs) {
+        if !revision.files.is_empty() {
+            let template = render::pod_template(&connect, &inputs);
+            let pods = self.worker_objects(WatchedKind::Pod, &connect);
+            inputs.partition =
+                Some(roll::partition(&template, connect.spec.replicas, live.as_deref(), &pods));
+        }
+        render::objects(&connect, &inputs)
+    }
+
+    async fn apply_workers(
+        &self,
+        connect: &Connect,
+        revision: &WorkerRevision,
+    ) -> Result<(), PlatformError> {
+        if let Some(plugin) =
+            connect.spec.plugins.iter().find(|it| it.image.is_none() && it.volume.is_none())
+        {
+            return Err(PlatformError::Invalid(format!(
+                "spec.plugins: {} needs an image or a volume on Kubernetes",
+                plugin.name
+            )));
+        }
+        for object in self.render_workers(connect, revision) {
             if self.cache.borrow().is_in_sync(&object) {
                 continue;
             }
@@ -77,14 +93,26 @@ impl Kubernetes {
         let Some(set) = self.worker_objects(WatchedKind::StatefulSet, connect).pop() else {
             return workers;
         };
+        // An earlier Connect's workers have other values, and are about to be deleted.
+        if super::write::controller_uid(&set)
+            .is_some_and(|owner| Some(owner) != connect.metadata.uid.as_deref())
+        {
+            return workers;
+        }
         // Others can give their pods the label, but the values of Secrets go only to the StatefulSet's.
         let mut pods = self.worker_objects(WatchedKind::Pod, connect);
         pods.retain(|it| super::write::controller_uid(it) == set["metadata"]["uid"].as_str());
         workers.count = i32::try_from(pods.len()).unwrap_or(i32::MAX);
+        let revisions = pods
+            .iter()
+            .filter_map(|pod| pod["metadata"]["annotations"][SETTINGS_ANNOTATION].as_str());
+        workers.revisions = revisions.map(str::to_owned).collect();
         let serving =
             pods.iter().filter(|it| is_ready(it) && it["metadata"]["deletionTimestamp"].is_null());
         workers.ready = serving
-            .filter_map(|it| Some((it["status"]["podIP"].as_str()?.to_owned(), render::REST_PORT)))
+            .filter_map(|it| {
+                Some((it["status"]["podIP"].as_str()?.to_owned(), crate::connect::REST_PORT))
+            })
             .collect();
         let desired = set["spec"]["replicas"]
             .as_u64()
@@ -98,6 +126,7 @@ impl Kubernetes {
             && pods.len() == desired
             && workers.ready.len() == desired
             && pods.iter().all(is_updated)
+            && set["status"]["currentRevision"] == set["status"]["updateRevision"]
         {
             workers.settled_revision = set["spec"]["template"]["metadata"]["annotations"]
                 [SETTINGS_ANNOTATION]
@@ -149,9 +178,22 @@ impl ConnectPlatform for Kubernetes {
     fn run_workers<'a>(
         &'a self,
         connect: &'a Connect,
-        revision: &'a str,
+        revision: &'a WorkerRevision,
     ) -> PlatformFuture<'a, ()> {
         Box::pin(self.apply_workers(connect, revision))
+    }
+
+    fn keeps_workers(&self, connect: &Connect, revision: &WorkerRevision) -> bool {
+        let Some(set) = self.worker_objects(WatchedKind::StatefulSet, connect).pop() else {
+            return false;
+        };
+        let mut unscaled = connect.clone();
+        unscaled.spec.replicas = pods::ordinals(&set).end;
+        unscaled.spec.replicas > 0
+            && self
+                .render_workers(&unscaled, revision)
+                .iter()
+                .any(|object| roll::has_same_hash(object, &set))
     }
 
     fn stop_workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, ()> {

@@ -6,10 +6,11 @@ use crds::{Connect, Kind};
 use serde_json::{Value, json};
 
 use crate::cluster::render::{self, SETTINGS_ANNOTATION, merge};
-use crate::connect::{java_arguments, settings_secret_name, values_secret_name};
-use crate::platform::WorkerLayout;
+use crate::connect::{
+    REST_PORT, USER_ID, USERS_FILE, java_arguments, login, settings_secret_name, values_secret_name,
+};
+use crate::platform::{WorkerLayout, WorkerRevision};
 
-pub(super) const REST_PORT: u16 = 8083;
 const KAFKA_HOME: &str = "/opt/kafka";
 const SETTINGS_DIR: &str = "/etc/klamm-connect/worker";
 const VALUES_DIR: &str = "/etc/klamm-connect/values";
@@ -18,7 +19,9 @@ const PLUGINS_DIR: &str = "/opt/klamm-plugins";
 /// The inputs to rendering besides the Connect.
 pub(super) struct Inputs<'a> {
     pub(super) image: &'a str,
-    pub(super) revision: &'a str,
+    pub(super) revision: &'a WorkerRevision,
+    /// The lowest ordinal that gets this revision.
+    pub(super) partition: Option<i32>,
     pub(super) operator_namespace: &'a str,
     pub(super) is_openshift: bool,
 }
@@ -26,6 +29,7 @@ pub(super) struct Inputs<'a> {
 pub(super) fn layout(connect: &Connect) -> WorkerLayout {
     let namespace = crds::resource::key(Kind::Connect, &connect.metadata).namespace;
     WorkerLayout {
+        settings_dir: SETTINGS_DIR.to_owned(),
         secrets_dir: VALUES_DIR.to_owned(),
         plugins_dir: PLUGINS_DIR.to_owned(),
         listener: format!("http://:{REST_PORT}"),
@@ -73,7 +77,10 @@ pub(super) fn objects(connect: &Connect, inputs: &Inputs<'_>) -> Vec<Value> {
             json!({ "apiVersion": api_version, "kind": kind, "metadata": { "name": name }, "spec": spec }),
         )
     };
-    // The REST API has no authentication, and reveals the values of Secrets.
+    let mut strategy = json!({ "type": "RollingUpdate" });
+    if let Some(partition) = inputs.partition {
+        strategy["rollingUpdate"] = json!({ "partition": partition });
+    }
     let peers = [json!({ "podSelector": pods }), render::operator_peer(inputs.operator_namespace)];
     let rule = json!({ "ports": [{ "protocol": "TCP", "port": REST_PORT }], "from": peers });
     vec![
@@ -105,7 +112,7 @@ pub(super) fn objects(connect: &Connect, inputs: &Inputs<'_>) -> Vec<Value> {
                 "replicas": connect.spec.replicas,
                 "podManagementPolicy": "Parallel",
                 // A roll stops at a worker that does not become ready, and leaves time for each rebalance.
-                "updateStrategy": { "type": "RollingUpdate" },
+                "updateStrategy": strategy,
                 "minReadySeconds": 5,
                 "selector": pods,
                 "template": pod_template(connect, inputs),
@@ -114,7 +121,51 @@ pub(super) fn objects(connect: &Connect, inputs: &Inputs<'_>) -> Vec<Value> {
     ]
 }
 
-fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
+fn settings_volume(connect: &Connect, revision: &WorkerRevision) -> Value {
+    let mut secret = json!({ "secretName": settings_secret_name(connect) });
+    if !revision.files.is_empty() {
+        let item =
+            |file: &String| json!({ "key": WorkerRevision::key(&revision.id, file), "path": file });
+        secret["items"] = revision.files.iter().map(item).collect();
+    }
+    json!({ "name": "klamm-worker", "secret": secret })
+}
+
+/// An HTTP probe would show the password to everyone who may read pods.
+fn probe(revision: &WorkerRevision, path: &str, period: i32, failures: i32) -> Value {
+    let mut probe =
+        json!({ "periodSeconds": period, "timeoutSeconds": 12, "failureThreshold": failures });
+    if revision.has_file(login::HEADER_FILE) {
+        let script = format!(
+            "read -r login <{SETTINGS_DIR}/{}; exec 3<>/dev/tcp/127.0.0.1/{REST_PORT} && \
+             printf 'GET {path} HTTP/1.0\\r\\nHost: localhost\\r\\nAuthorization: %s\\r\\n\\r\\n' \"$login\" >&3 && \
+             read -r _ status _ <&3 && echo \"HTTP status $status\" && [ \"$status\" = 200 ]",
+            login::HEADER_FILE
+        );
+        probe["exec"] = json!({ "command": ["bash", "-c", script] });
+    } else {
+        probe["httpGet"] = json!({ "path": path, "port": "rest" });
+    }
+    probe
+}
+
+/// Runs the workers as the user of Apache's image, and makes that user known in any other image.
+fn set_user(spec: &mut Value, template: &Template) {
+    let mut contexts = template.security_context.iter().chain(&template.container_security_context);
+    if contexts.any(|context| context.get("runAsUser").is_some())
+        || template.volume_mounts.iter().any(|mount| mount["mountPath"] == "/etc/passwd")
+    {
+        return;
+    }
+    for key in ["runAsUser", "runAsGroup", "fsGroup"] {
+        spec["securityContext"][key] = json!(USER_ID);
+    }
+    let mounts = spec["containers"][0]["volumeMounts"].as_array_mut().expect("a worker has mounts");
+    mounts
+        .push(json!({ "name": "klamm-worker", "mountPath": "/etc/passwd", "subPath": USERS_FILE }));
+}
+
+pub(super) fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
     let template =
         Template { log_level: None, ..connect.spec.template.clone().unwrap_or_default() };
     let resources = template.resources.as_ref().map_or_else(
@@ -123,7 +174,7 @@ fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
     );
     let mount = |name: &str, path: &str| json!({ "name": name, "mountPath": path });
     let mut volumes = vec![
-        json!({ "name": "klamm-worker", "secret": { "secretName": settings_secret_name(connect) } }),
+        settings_volume(connect, inputs.revision),
         json!({ "name": "klamm-values", "secret": { "secretName": values_secret_name(connect) } }),
         json!({ "name": "klamm-plugins", "emptyDir": {} }),
         json!({ "name": "klamm-tmp", "emptyDir": {} }),
@@ -160,7 +211,7 @@ fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
         }
     }
     // `/health` fails while a worker waits for the brokers, and restarting it would not help.
-    let probe = |path: &str, period: i32, failures: i32| json!({ "httpGet": { "path": path, "port": "rest" }, "periodSeconds": period, "timeoutSeconds": 12, "failureThreshold": failures });
+    let probe = |path, period, failures| probe(inputs.revision, path, period, failures);
     let mut spec = json!({
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
@@ -174,7 +225,7 @@ fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
             "name": "worker",
             "image": inputs.image,
             "command": ["java", "-XX:MaxRAMPercentage=60"],
-            "args": java_arguments(KAFKA_HOME, SETTINGS_DIR),
+            "args": java_arguments(KAFKA_HOME, SETTINGS_DIR, inputs.revision),
             "env": [{ "name": "POD_NAME", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } }],
             "ports": [{ "name": "rest", "containerPort": REST_PORT }],
             "resources": resources,
@@ -193,11 +244,19 @@ fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
     if !copiers.is_empty() {
         spec["initContainers"] = json!(copiers);
     }
+    // OpenShift chooses the user, and its runtime adds it to the image's.
+    if inputs.revision.has_file(USERS_FILE) && !inputs.is_openshift {
+        set_user(&mut spec, &template);
+    }
     render::apply_with_placement(&mut spec, &template);
     let mut metadata = render::pod_metadata(&template);
     merge(
         &mut metadata,
-        json!({ "labels": labels(connect), "annotations": { SETTINGS_ANNOTATION: inputs.revision } }),
+        json!({ "labels": labels(connect), "annotations": { SETTINGS_ANNOTATION: inputs.revision.id } }),
     );
-    json!({ "metadata": metadata, "spec": spec })
+    let mut pod = json!({ "metadata": metadata, "spec": spec });
+    if !inputs.revision.files.is_empty() {
+        render::annotate_hash(&mut pod);
+    }
+    pod
 }

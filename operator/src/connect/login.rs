@@ -1,0 +1,95 @@
+//! The login for the workers' REST port: Kafka's extension for HTTP Basic authentication, with a generated password.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use crds::Connect;
+
+use super::file_url;
+use super::references::random_text;
+use crate::platform::PlatformError;
+use crate::security::SecurityPlatform;
+use crate::security::secret::{Data, OwnedSecret};
+
+/// The key of the password in the Secret.
+pub const PASSWORD_KEY: &str = "password";
+const USERNAME: &str = "klamm";
+const PACKAGE: &str = "org.apache.kafka.connect.rest.basic.auth.extension";
+/// Adds the login to the JVM's JAAS configuration. A system property would replace the user's, such as one for Kerberos.
+pub(super) const SECURITY_FILE: &str = "rest.security";
+const JAAS_FILE: &str = "rest-jaas.conf";
+const PASSWORDS_FILE: &str = "rest-passwords.properties";
+/// The `Authorization` header of the probes.
+pub(crate) const HEADER_FILE: &str = "rest-authorization";
+
+/// Returns the name of the Secret with the username and password.
+pub fn secret_name(connect: &Connect) -> String {
+    format!("{}-rest", connect.object_name())
+}
+
+pub(super) fn header(password: &str) -> String {
+    format!("Basic {}", STANDARD.encode(format!("{USERNAME}:{password}")))
+}
+
+pub(super) fn extension_class() -> String {
+    format!("{PACKAGE}.BasicAuthSecurityRestExtension")
+}
+
+/// Workers send each other tasks without the password. Only the default protocol signs those requests.
+pub(super) fn check_protocol(config: &Data) -> Result<(), PlatformError> {
+    match config.get("connect.protocol") {
+        Some(protocol) if !protocol.trim().eq_ignore_ascii_case("sessioned") => Err(PlatformError::Invalid(
+            "spec.config[\"connect.protocol\"]: with this protocol, the REST port accepts tasks from anyone; hint: \
+             remove the setting, or set spec.restAuthentication to None"
+                .to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn files(password: &str, settings_dir: &str) -> Data {
+    assert!(!password.is_empty(), "the login module accepts anyone if it has no password");
+    let quoted_dir = settings_dir.replace('\\', "\\\\").replace('"', "\\\"");
+    let module = format!(
+        "{PACKAGE}.PropertyFileLoginModule required file=\"{quoted_dir}/{PASSWORDS_FILE}\""
+    );
+    let passwords = Data::from([(USERNAME.to_owned(), password.to_owned())]);
+    Data::from([
+        (
+            SECURITY_FILE.to_owned(),
+            format!("login.config.url.1={}\n", file_url(settings_dir, JAAS_FILE)),
+        ),
+        (JAAS_FILE.to_owned(), format!("KafkaConnect {{ {module}; }};\n")),
+        (PASSWORDS_FILE.to_owned(), crate::security::settings::java_properties(&passwords)),
+        (HEADER_FILE.to_owned(), header(password)),
+    ])
+}
+
+/// Returns the password, if one has been generated.
+pub(crate) async fn read(
+    security: &dyn SecurityPlatform,
+    connect: &Connect,
+) -> Result<Option<String>, PlatformError> {
+    let secret = OwnedSecret::for_connect(security, connect, secret_name(connect)).await?;
+    Ok(stored_password(&secret))
+}
+
+fn stored_password(secret: &OwnedSecret<'_>) -> Option<String> {
+    let password = secret.stored.as_ref()?.data.get(PASSWORD_KEY)?.trim();
+    (!password.is_empty()).then(|| password.to_owned())
+}
+
+/// Returns the password, and generates it if there is none.
+pub(super) async fn ensure(
+    security: &dyn SecurityPlatform,
+    connect: &Connect,
+) -> Result<String, PlatformError> {
+    let mut secret = OwnedSecret::for_connect(security, connect, secret_name(connect)).await?;
+    let password = match stored_password(&secret) {
+        Some(password) => password,
+        None => random_text()?,
+    };
+    let data =
+        [("username".to_owned(), USERNAME.to_owned()), (PASSWORD_KEY.to_owned(), password.clone())];
+    secret.save(&(), data.into()).await?;
+    Ok(password)
+}

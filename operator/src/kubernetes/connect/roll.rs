@@ -1,0 +1,77 @@
+//! Decides how far a change of the workers' pods has been rolled out. Performs no I/O.
+//!
+//! Without a partition, a StatefulSet gives every replaced pod the latest template, even one that cannot start.
+
+use std::rc::Rc;
+
+use serde_json::Value;
+
+use crate::cluster::render::RENDERED_ANNOTATION;
+use crate::kubernetes::cache::is_ready;
+
+pub(super) fn has_same_hash(one: &Value, other: &Value) -> bool {
+    one["metadata"]["annotations"][RENDERED_ANNOTATION]
+        == other["metadata"]["annotations"][RENDERED_ANNOTATION]
+}
+
+/// Returns the lowest ordinal that may run `template`: all pods above it have become ready with it.
+pub(super) fn partition(
+    template: &Value,
+    replicas: i32,
+    set: Option<&Value>,
+    pods: &[Rc<Value>],
+) -> i32 {
+    let Some(set) = set.filter(|set| set["spec"]["replicas"] != 0) else { return 0 };
+    let mut partition = (replicas - 1).max(0);
+    if has_same_hash(template, &set["spec"]["template"]) {
+        let reached = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64();
+        partition =
+            partition.min(reached.and_then(|ordinal| i32::try_from(ordinal).ok()).unwrap_or(0));
+    }
+    let is_updated = |ordinal: i32| {
+        let name = format!("{}-{ordinal}", set["metadata"]["name"].as_str().unwrap_or_default());
+        pods.iter().any(|pod| {
+            pod["metadata"]["name"] == name && has_same_hash(pod, template) && is_ready(pod)
+        })
+    };
+    while partition > 0 && is_updated(partition) {
+        partition -= 1;
+    }
+    partition
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn pod(ordinal: usize, hash: &str, ready: &str) -> Value {
+        json!({
+            "metadata": { "name": format!("etl-{ordinal}"), "annotations": { RENDERED_ANNOTATION: hash } },
+            "status": { "conditions": [{ "type": "Ready", "status": ready }] },
+        })
+    }
+
+    #[test]
+    fn a_template_reaches_a_pod_only_after_those_above_it_are_ready() {
+        let (old, new, broken) = (("old", "True"), ("new", "True"), ("new", "False"));
+        for (applied, reached, pods, expected) in [
+            ("old", 0, [old, old, old], 2),
+            ("new", 2, [old, old, broken], 2),
+            ("new", 2, [("old", "False"), ("old", "False"), broken], 2),
+            ("new", 2, [old, old, new], 1),
+            ("new", 1, [old, new, new], 0),
+            ("new", 0, [new, new, broken], 0),
+        ] {
+            let strategy = json!({ "rollingUpdate": { "partition": reached } });
+            let spec = json!({ "replicas": 3, "template": pod(0, applied, ""), "updateStrategy": strategy });
+            let set = json!({ "metadata": { "name": "etl" }, "spec": spec });
+            let live: Vec<_> = (0..)
+                .zip(pods)
+                .map(|(ordinal, (hash, ready))| Rc::new(pod(ordinal, hash, ready)))
+                .collect();
+            assert_eq!(partition(&pod(0, "new", ""), 3, Some(&set), &live), expected, "{pods:?}");
+        }
+    }
+}
