@@ -113,8 +113,9 @@ fn connectors_keep_their_offsets_and_secrets() {
     let input = r#"
 apiVersion: kafka.strimzi.io/v1beta2
 kind: KafkaConnect
-metadata: {name: etl}
+metadata: {name: etl, namespace: shop, annotations: {strimzi.io/use-connector-resources: "true"}}
 spec:
+  resources: {limits: {memory: 2Gi}}
   bootstrapServers: shop-kafka-bootstrap:9092
   config: {group.id: etl, offset.storage.topic: etl-offsets, exactly.once.source.support: enabled}
 ---
@@ -157,6 +158,73 @@ spec:
     assert_eq!(specs[1]["state"], "Paused");
     assert_eq!(specs[1]["config"]["login"], "u:${secret:db:password}");
     assert_eq!(specs[1]["config"]["consumer.override.group.id"], "connect-archive");
+}
+
+#[test]
+fn production_workers_mean_the_same_after_conversion() {
+    let input = r#"
+apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaConnect
+metadata: {name: etl, namespace: etl, labels: {strimzi.io/cluster: etl}}
+spec:
+  bootstrapServers: shop-kafka-bootstrap.kafka.svc:9092
+  version: 3.1.0
+  image: base:1
+  build: {output: {image: "built:1"}}
+  jvmOptions: {-Xmx: 2g}
+  externalConfiguration: {volumes: [{name: db, secret: {secretName: db}}]}
+  template: {connectContainer: {env: [{name: KAFKA_OPTS, value: -Da=b}]}}
+  config:
+    config.providers: file,kube
+    config.providers.file.class: org.apache.kafka.common.config.provider.FileConfigProvider
+    config.providers.kube.class: io.strimzi.kafka.KubernetesSecretConfigProvider
+---
+apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaConnector
+metadata: {name: copy, labels: {strimzi.io/cluster: etl}}
+spec:
+  class: org.apache.kafka.connect.mirror.MirrorSourceConnector
+  config:
+    topics: a.*|b
+    tables: TABLES
+    tasks.max: "4"
+    login: ${file:/a:b} ${kube:etl/db:user}
+    source.cluster.bootstrap.servers: shop-kafka-bootstrap.other.svc:9092
+    target.cluster.bootstrap.servers: shop-kafka-bootstrap.kafka:9092
+---
+apiVersion: kafka.strimzi.io/v1beta2
+kind: Kafka
+metadata: {name: shop, namespace: kafka}
+spec:
+  kafka: {replicas: 1, storage: {type: persistent-claim, size: 1Gi}, listeners: [{name: a, port: 9092, type: internal}]}
+"#;
+    let output =
+        import(&input.replace("TABLES", &"public.table,".repeat(1000)), &["--name", "new"]);
+    assert!(output.code == 0 && output.err.contains("3.9 or later"), "{output:?}");
+    let specs: serde_json::Value =
+        crds::parse(&output.out, "").into_iter().map(|it| it.unwrap().spec_json()).collect();
+    for (path, expected) in [
+        ("/0/image", "built:1"),
+        ("/0/replicas", "3"),
+        ("/0/clusterRef/namespace", "kafka"),
+        ("/0/config/config.providers", "file"),
+        ("/0/template/volumeMounts/0/mountPath", "/opt/kafka/external-configuration/db"),
+        ("/0/template/env/0/value", "-Xmx2g -Da=b"),
+        ("/0/secrets/0", "db"),
+        ("/1/tasks", "4"),
+        ("/1/autoRestart/enabled", "false"),
+        ("/1/config/login", "${file:/a:b} ${secret:db:user}"),
+        ("/1/config/consumer.override.group.id", "null"),
+        ("/1/config/source.cluster.bootstrap.servers", "shop-kafka-bootstrap.other.svc:9092"),
+        ("/1/config/target.cluster.bootstrap.servers", "${klamm:bootstrap.servers}"),
+        ("/2/allowedNamespaces/names/0", "etl"),
+    ] {
+        assert_eq!(
+            crds::scalar::to_text(specs.pointer(path).cloned().unwrap_or_default()),
+            expected,
+            "{path}"
+        );
+    }
 }
 
 #[test]

@@ -188,5 +188,20 @@ pub(super) fn template<'a>(pool: &Field<'a>, kafka: &Field<'a>, container: &str)
             template[key] = pod.take(key);
         }
     }
+    let node_affinity = pod.at("affinity.nodeAffinity").value;
+    if template["affinity"].is_null() && !node_affinity.is_null() {
+        pod.at("affinity")
+            .note("only nodeAffinity was carried over, because the rest selects Strimzi's labels");
+        template["affinity"] = json!({ "nodeAffinity": node_affinity });
+    }
+    if template["terminationGracePeriodSeconds"].as_i64().is_some_and(|seconds| seconds < 30) {
+        pod.at("terminationGracePeriodSeconds").note("raised to 30, which is the minimum");
+        template["terminationGracePeriodSeconds"] = json!(30);
+    }
+    for key in ["securityContext", "containerSecurityContext"] {
+        if template[key]["runAsUser"] == 0 {
+            template[key]["runAsNonRoot"] = json!(false);
+        }
+    }
     null_if_empty(template)
 }

@@ -47,24 +47,28 @@ pub(crate) fn run(command: &ImportCommand) -> Result<(), Failure> {
     let sources = read(file)?;
     let target = Target::new(namespace.as_deref(), name.as_deref(), &sources)?;
     let (mut documents, mut errors) = (Vec::new(), Vec::new());
+    let options = connect::Options { name: name.as_deref(), namespace: namespace.as_deref() };
     for source in &sources {
         let parts =
             |kind| sources.iter().filter(|it| it.is_part_of(kind, source)).collect::<Vec<_>>();
-        let (kind, spec) = match source.strimzi_kind() {
+        let (kind, mut spec) = match source.strimzi_kind() {
             Some("Kafka") => (
                 "Cluster",
                 cluster::convert(source, &parts("KafkaNodePool"), target.cluster_name(source)),
             ),
             Some("KafkaTopic") => ("Topic", topic(source)),
             Some("KafkaUser") => ("User", user::convert(source)),
-            Some("KafkaConnect") => (
-                "Connect",
-                connect::workers(source, &parts("KafkaConnector"), &sources, name.as_deref()),
-            ),
-            Some("KafkaConnector") => ("Connector", connect::connector(source)),
+            Some("KafkaConnect") => ("Connect", connect::workers(source, &sources, options)),
+            Some("KafkaConnector") => ("Connector", connect::connector(source, &sources, options)),
             Some("KafkaMirrorMaker2") => ("Mirror", mirror::convert(source, name.as_deref())),
             _ => continue,
         };
+        if let Ok(spec) = &mut spec
+            && kind == "Cluster"
+            && namespace.is_none()
+        {
+            spec["allowedNamespaces"] = connect::allowed_namespaces(source, &sources);
+        }
         match spec.and_then(|spec| document(source, kind, &spec, &target)) {
             Ok(text) => documents.push(text),
             Err(error) => errors.push(format!("{source}: {error}")),
@@ -96,6 +100,8 @@ fn read(files: &[PathBuf]) -> Result<Vec<Source>, Failure> {
     for path in files {
         let text = user_file::text(path).map_err(Failure::new)?;
         let options = serde_saphyr::options! {
+            // As for `kubectl apply`.
+            duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
             budget: serde_saphyr::budget! {
                 max_documents: 20_000,
                 max_nodes: 2_000_000,

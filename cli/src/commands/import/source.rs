@@ -50,7 +50,7 @@ impl Source {
         let metadata = &self.object["metadata"];
         let name = match self.strimzi_kind()? {
             "Kafka" => self.name(),
-            "KafkaConnector" => return None,
+            "KafkaConnect" | "KafkaConnector" => return None,
             _ => metadata["labels"][CLUSTER_LABEL].as_str()?,
         };
         Some((metadata["namespace"].as_str(), name))
@@ -61,7 +61,7 @@ impl Source {
         let (pool_metadata, kafka_metadata) = (&self.object["metadata"], &kafka.object["metadata"]);
         self.strimzi_kind() == Some(kind)
             && pool_metadata["labels"][CLUSTER_LABEL] == kafka_metadata["name"]
-            && pool_metadata["namespace"] == kafka_metadata["namespace"]
+            && self.namespace().zip(kafka.namespace()).is_none_or(|(own, other)| own == other)
     }
 
     fn root(&self) -> Field<'_> {
@@ -70,6 +70,10 @@ impl Source {
 
     pub(super) fn spec(&self) -> Field<'_> {
         self.root().at("spec")
+    }
+
+    pub(super) fn annotation(&self, key: &str) -> Field<'_> {
+        self.root().at("metadata.annotations").child(key)
     }
 
     /// Whether an annotation keeps Strimzi from changing the resource's topic.
