@@ -52,6 +52,8 @@ pub(crate) enum Command {
     /// Copy topics from another cluster with their offsets, and cut or fail over
     #[command(subcommand)]
     Mirror(commands::mirror::MirrorCommand),
+    /// Show and set a connector's offsets, and restart its tasks
+    Connector(commands::connector::LocalArgs),
     /// Inspect and maintain tiered storage
     Tier(commands::tier::TierArgs),
     /// List, create and delete users, and change their passwords
@@ -113,6 +115,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Schema(command) => commands::schema::run(&command),
         Command::Mirror(command) => commands::mirror::run(&command),
         Command::Txn(command) => commands::txn::run(&command),
+        Command::Connector(args) => commands::connector::run_local(&args),
         Command::Tier(args) => commands::tier::run(&args),
         Command::User(args) => access::user::run(&args),
         Command::Acl(args) => access::acl::run(&args),

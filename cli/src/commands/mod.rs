@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod completions;
+pub(crate) mod connector;
 pub(crate) mod console;
 pub(crate) mod consume;
 pub(crate) mod cost;

@@ -64,6 +64,10 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> 
                 {
                     item["spec"].take();
                     item["metadata"]["annotations"].take();
+                    // A source's offsets can have the keys of rows.
+                    if let Some(offsets) = item.pointer_mut("/status/progress/offsets") {
+                        offsets.take();
+                    }
                 }
                 resources.extend(items);
                 if let Some(failure) = partial_failure {

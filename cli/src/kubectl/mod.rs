@@ -10,6 +10,7 @@
 //! | `drain.rs` | moves load off a broker |
 //! | `remove.rs`, `replace.rs` | remove a broker; replace its volume |
 //! | `recover.rs` | recovers a quorum that has lost its majority |
+//! | `connector.rs` | reaches a Connector's workers |
 //! | `target.rs` | makes commands shared with `klamm` connect to the selected Cluster |
 //! | `wait.rs` | waits for an operation to finish |
 //! | `diagnostics.rs` | collects facts from Kubernetes for `doctor` |
@@ -28,6 +29,7 @@ use crate::logging::{self, LogFormat};
 use crate::options::Wait;
 use crate::suggestions;
 
+mod connector;
 mod console;
 mod diagnostics;
 mod drain;
@@ -104,6 +106,9 @@ enum Command {
     /// List, register, check, delete and import schemas
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
+    /// Show and set a connector's offsets, and restart its tasks
+    #[command(subcommand)]
+    Connector(crate::commands::connector::ConnectorCommand),
     /// Inspect and maintain tiered storage
     Tier(tier::TierArgs),
     /// List, create and delete users, and change their passwords
@@ -177,6 +182,9 @@ pub(crate) fn run() -> Result<(), Failure> {
     }
     target::reject_security_flags(&matches)?;
     logging::start(LogFormat::Text, "error")?;
+    if let Command::Connector(command) = &args.command {
+        return connector::run(&Kubectl::new(&args.selection)?, command);
+    }
     let (kubectl, cluster) = Kubectl::select(&args.selection)?;
     if cluster["spec"]["hibernated"] == true
         && cluster["status"]["readyReplicas"].as_i64().unwrap_or(0) == 0
@@ -198,6 +206,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         forward::with_brokers(&kubectl, &cluster, others, command)
     };
     match args.command {
+        Command::Connector(_) => unreachable!("it needs no Cluster, and has run above"),
         Command::Status => status::show(&kubectl, &cluster),
         Command::Cost(args) => forwarded(&|| crate::commands::cost::run(&args)),
         Command::Top(args) => forwarded(&|| top::run(&args)),

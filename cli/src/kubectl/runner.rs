@@ -53,6 +53,13 @@ impl Kubectl {
     /// Finds the Cluster that the flags and the kubeconfig select. Every later call names the same
     /// context and namespace, so a switch in another terminal does not redirect a running command.
     pub(super) fn select(selection: &Selection) -> Result<(Self, Value), Failure> {
+        let kubectl = Self::new(selection)?;
+        let cluster = kubectl.cluster(selection.cluster.as_deref())?;
+        Ok((kubectl.in_namespace(text(&cluster["metadata"]["namespace"])), cluster))
+    }
+
+    /// Like [`Self::select`], for a command that needs no Cluster.
+    pub(super) fn new(selection: &Selection) -> Result<Self, Failure> {
         let kubeconfig = selection.kubeconfig.iter().map(|file| format!("--kubeconfig={file}"));
         let mut kubectl =
             Self { flags: kubeconfig.collect(), lists_clusters: selection.cluster.is_none() };
@@ -64,8 +71,7 @@ impl Kubectl {
         if let Some(namespace) = &selection.namespace {
             kubectl = kubectl.in_namespace(namespace);
         }
-        let cluster = kubectl.cluster(selection.cluster.as_deref())?;
-        Ok((kubectl.in_namespace(text(&cluster["metadata"]["namespace"])), cluster))
+        Ok(kubectl)
     }
 
     /// Returns `None` if no context is selected, as in a pod.
