@@ -69,12 +69,10 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.wait_for_ready(CONNECTOR, "shop", "False TaskFailed", TIMEOUT)?;
     let cause = ctx.condition_with_message(CONNECTOR, "shop", "Ready")?;
     ensure!(cause.contains("Exception"), "{cause}");
-    std::thread::sleep(Duration::from_secs(20));
     pipeline.postgres.set_password(PASSWORDS[0])?;
     let fixed_at = Instant::now();
     ctx.wait_for_ready(CONNECTOR, "shop", "True Running", TIMEOUT)?;
-    // `Ready` returns ten seconds after the last failure.
-    ctx.record("recovery_s", (fixed_at.elapsed().as_secs_f64() - 10.0).max(0.0));
+    ctx.record("recovery_s", fixed_at.elapsed().as_secs_f64());
     check_row(&prometheus, ("operator", "Kafka Connect"), [OPERATOR_NAMESPACE, ""], started_at)?;
 
     let pods = worker_pods(ctx)?;
@@ -97,7 +95,10 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     std::thread::sleep(Duration::from_secs(15));
     let before = operator_writes(ctx)?.len();
     std::thread::sleep(Duration::from_secs(45));
-    let writes = operator_writes(ctx)?.split_off(before);
+    let mut writes = operator_writes(ctx)?.split_off(before);
+    // The offsets in a status are read every 30 seconds, and heartbeats move those of the source.
+    let reports = writes.extract_if(.., |write| write.starts_with("patch connectors/")).count();
+    ensure!(reports <= 6, "three connectors had {reports} status updates");
     ensure!(
         writes.is_empty() && worker_pods(ctx)? == pods,
         "an idle operator wrote {writes:?}, or restarted a worker"
@@ -130,19 +131,17 @@ fn worker_pods(ctx: &TestContext<'_>) -> Result<String> {
     ctx.kubectl(&["get", "pods", "-l", "klamm.io/connect=pipelines", "-o", fields])
 }
 
-/// Returns a sample's resources without its Cluster, with the test's images.
+/// Returns a sample's resources without its Cluster.
 fn sample(file: &str) -> Result<String> {
     let text = std::fs::read_to_string(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/pipelines").join(file),
     )?;
     let mut items = Vec::new();
-    for resource in crds::parse(&text.replace("registry.example.com/", "klamm-test/"), file) {
+    for resource in crds::parse(&text, file) {
         let mut item = resource?.to_json();
         if item["kind"] == "Connect" {
-            item["spec"]["image"] = json!("klamm-test/connect:4.3.1");
             let options = json!({ "name": "JAVA_TOOL_OPTIONS", "value": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC" });
-            item["spec"]["template"] =
-                json!({ "env": [options], "resources": { "limits": { "memory": "1500Mi" } } });
+            item["spec"]["template"]["env"] = json!([options]);
         }
         if item["spec"]["config"].get("value.converter.schema.registry.url").is_some() {
             item["spec"]["config"]["value.converter.basic.auth.credentials.source"] =
@@ -157,7 +156,7 @@ fn sample(file: &str) -> Result<String> {
 
 impl Pipeline {
     fn start(ctx: &TestContext<'_>) -> Result<Self> {
-        let tools = connect::prepare(&[])?;
+        let tools = connect::prepare(&["images", "venv"])?;
         for archive in ["worker.tar", "plugins.tar"] {
             ctx.env().run_testbed(&["load", &tools.join(archive).to_string_lossy()])?;
         }

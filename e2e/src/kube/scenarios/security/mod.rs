@@ -15,6 +15,7 @@ mod console;
 mod migration;
 mod mirrors;
 mod recreation;
+mod takeover;
 mod tenants;
 mod users;
 
@@ -88,6 +89,14 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: false,
         needs_testbed: true,
         run: connect::run,
+    },
+    Scenario {
+        number: 111,
+        name: "a running pipeline is imported, and survives a halted roll and a new Connect behind a closed REST port",
+        time_limit: Duration::from_secs(1800),
+        is_smoke: false,
+        needs_testbed: true,
+        run: takeover::run,
     },
 ];
 

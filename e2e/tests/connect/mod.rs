@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use world::Disk;
 
+mod production;
+
 const TIMEOUT: Duration = Duration::from_secs(120);
 const SINK: &str = "org.apache.kafka.connect.file.FileStreamSinkConnector";
 
@@ -49,7 +51,7 @@ impl Up {
             "listeners": [{ "name": "client", "port": 9092, "tls": true, "authentication": { "type": "SCRAM" } }],
             "allowedNamespaces": { "from": "Names", "names": ["shop"] },
             "authorization": { "superUsers": ["User:admin"], "namespaces": [{ "name": "shop", "resources": ["shop.*"] }] },
-            "config": { "transaction.state.log.num.partitions": 1, "offsets.topic.num.partitions": 1 },
+            "config": { "transaction.state.log.num.partitions": 1, "offsets.topic.num.partitions": 1, "auto.create.topics.enable": false },
         });
         let base = [
             resource("Cluster", "default", "demo", cluster),
@@ -265,6 +267,7 @@ fn workers_do_not_start_with_names_that_are_not_theirs() -> Result<()> {
             "g",
             json!({ "config": { "listeners": "http://0.0.0.0:8083" } }),
         ),
+        resource("Connect", "shop", "i", json!({ "config": { "connect.protocol": "compatible" } })),
     ];
     let up = Up::start(Path::new("no-kafka"), &resources)?;
     for (name, reason, text) in [
@@ -276,6 +279,7 @@ fn workers_do_not_start_with_names_that_are_not_theirs() -> Result<()> {
         ("f", "NamespaceNotAllowed", ""),
         ("g", "InvalidSpec", "listeners"),
         ("h", "InvalidSpec", "must differ"),
+        ("i", "InvalidSpec", "accepts tasks from anyone"),
     ] {
         up.wait_for("connects", name, reason, text)?;
     }
