@@ -30,6 +30,7 @@ jobs:
             arguments: --workload drills --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - name: simulate
             arguments: --via-bucket --brokers 3 --jobs 4 --seeds ${{ github.run_number }}00000..${{ github.run_number }}20000
+          - { name: test, arguments: scheduled }
           - { name: exactly-once, arguments: "" }
           - { name: schemas, arguments: "" }
           - name: nemesis
@@ -61,7 +62,7 @@ jobs:
       - if: matrix.name == 'exactly-once'
         run: sudo apt-get update && sudo apt-get install --yes postgresql
       - if: matrix.name == 'e2e'
-        run: sudo apt-get update && sudo apt-get install --yes haproxy
+        run: sudo apt-get update && sudo apt-get install --yes haproxy postgresql
       - if: matrix.name == 'seaweedfs'
         run: |
           "$CONDA/bin/conda" create --yes --override-channels --channel conda-forge --prefix "$RUNNER_TEMP/weed" seaweedfs=4.18

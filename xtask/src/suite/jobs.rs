@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::queue::{Job, Load};
-use super::{ROOT, UNOPTIMIZED};
+use super::{ROOT, SCHEDULED, UNOPTIMIZED};
 
 /// Prefixes of the `directory/target` names of test executables that never wait in real time.
 const BACKGROUND: &[&str] = &["broker/quorum", "engine/", "model/", "sim/", "wire/"];
@@ -21,6 +21,14 @@ const LOCAL_PAGE: &str = "^<!-- test: local";
 
 /// The executable whose tests are queued one by one, as the `clients` stage.
 const END_TO_END: &str = "e2e/processes";
+
+/// Every change runs this scenario with Java and librdkafka, and these clients against one broker.
+const SCHEDULED_TESTS: [&str; 4] = [
+    "clients::franz_go_passes_the_order_scenario_while_brokers_are_killed",
+    "clients::kafka_go_passes_the_order_scenario_while_brokers_are_killed",
+    "clients::kcat_passes_the_order_scenario_while_brokers_are_killed",
+    "clients::node_passes_the_order_scenario_while_brokers_are_killed",
+];
 
 /// End-to-end tests by a part of their name, longest first. All others count as busy and are queued after these.
 const LOADS: &[(&str, Load)] = &[
@@ -209,7 +217,8 @@ impl<'a> Jobs<'a> {
         names.sort_by_key(|name| rank(name));
         let jobs = names.into_iter().map(|name| {
             let load = LOADS.get(rank(name)).map_or(Load::Busy, |(_, load)| *load);
-            let mut job = self.test("clients", name, load, tests);
+            let stage = if SCHEDULED_TESTS.contains(&name) { SCHEDULED } else { "clients" };
+            let mut job = self.test(stage, name, load, tests);
             job.command.args(["--include-ignored", "--exact", name]).env("KLAMM_BIN", self.klamm());
             job
         });

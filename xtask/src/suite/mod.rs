@@ -20,7 +20,7 @@ use jobs::Jobs;
 use queue::Job;
 use report::Report;
 
-const STAGES: [&str; 14] = [
+const STAGES: [&str; 15] = [
     "format",
     "tidy",
     "codegen",
@@ -35,7 +35,11 @@ const STAGES: [&str; 14] = [
     "clients",
     "pages",
     "kubernetes",
+    SCHEDULED,
 ];
+
+/// The stage that runs only if it is named, as in the scheduled workflow.
+const SCHEDULED: &str = "scheduled";
 
 /// Accepts the names in [`STAGES`], and `storm` as an alias of `simulate`.
 fn stage_parser() -> impl TypedValueParser<Value = String> {
@@ -71,7 +75,8 @@ pub(crate) struct Args {
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let is_selected = |stage: &str| {
         let is_in = |stages: &[String]| stages.iter().any(|it| it == stage);
-        (args.stages.is_empty() || is_in(&args.stages)) && !is_in(&args.skip)
+        ((args.stages.is_empty() && stage != SCHEDULED) || is_in(&args.stages))
+            && !is_in(&args.skip)
     };
     let cores = std::thread::available_parallelism()?.get();
     let slots = args.slots.map_or(2 * cores + 1, usize::from);
@@ -95,7 +100,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         });
         report.add(&queue::Outcome::new("build", name.into(), started, result));
     };
-    if ["build", "unit", "slow", "portable", "tools", "clients", "pages", "kubernetes"]
+    if ["build", "unit", "slow", "portable", "tools", "clients", "pages", "kubernetes", SCHEDULED]
         .into_iter()
         .any(is_selected)
     {

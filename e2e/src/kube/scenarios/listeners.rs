@@ -40,7 +40,7 @@ pub(super) const ALL: &[Scenario] = &[
         number: 92,
         name: "a NodePort listener advertises the selected type of node address, and reports one that is missing",
         time_limit: Duration::from_secs(240),
-        is_smoke: true,
+        is_smoke: false,
         needs_testbed: true,
         run: node_address_types,
     },

@@ -34,7 +34,7 @@ pub(super) const ALL: &[Scenario] = &[
         number: 89,
         name: "the documented Helm install is upgraded and removed, also after a watched namespace was deleted",
         time_limit: Duration::from_secs(400),
-        is_smoke: true,
+        is_smoke: false,
         needs_testbed: true,
         run: |ctx| without_klamm(ctx, helm),
     },

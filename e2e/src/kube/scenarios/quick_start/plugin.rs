@@ -16,7 +16,7 @@ pub(in crate::kube::scenarios) const ALL: &[Scenario] = &[Scenario {
     number: 97,
     name: "port forwards stay with their Cluster, follow its pods, and do not block other commands",
     time_limit: Duration::from_secs(500),
-    is_smoke: true,
+    is_smoke: false,
     needs_testbed: true,
     run: |dev| {
         let prod = dev.sibling("prod")?;

@@ -13,7 +13,7 @@ pub(in crate::kube::scenarios) const ALL: &[Scenario] = &[Scenario {
     number: 98,
     name: "Helm waits for the operator, the brokers and the console, and a console that cannot run is reported",
     time_limit: Duration::from_secs(400),
-    is_smoke: true,
+    is_smoke: false,
     needs_testbed: false,
     run,
 }];
