@@ -196,8 +196,10 @@ fn a_stall_is_named_and_delays_nothing_else() -> Result<()> {
 }
 
 #[test]
-fn no_task_runs_without_the_value_of_its_secret() -> Result<()> {
+fn no_task_runs_with_missing_or_outdated_values() -> Result<()> {
     let mut workers = workers("shop");
+    // The REST login then uses its other system property.
+    workers["spec"]["template"] = json!({ "env": [{ "name": "JDK_JAVA_OPTIONS", "value": "-Djava.security.properties=own" }] });
     let Some(up) = start("kafka", &workers)? else { return Ok(()) };
     let secret = up.path(".klamm/demo/secrets/shop/target/field");
     write(&secret, "first")?;
@@ -205,7 +207,8 @@ fn no_task_runs_without_the_value_of_its_secret() -> Result<()> {
         "topics": "shop.notes", "file": "out", "transforms": "tag", "transforms.tag.field": "${secret:target:field}",
         "transforms.tag.type": "org.apache.kafka.connect.transforms.HoistField$Value",
     });
-    let sink = resource("Connector", "shop", "archive", json!({ "class": SINK, "config": config }));
+    let mut sink =
+        resource("Connector", "shop", "archive", json!({ "class": SINK, "config": config }));
     up.declare(&[workers.clone(), sink.clone()])?;
     up.produce("one")?;
     up.wait_for_file("out", "Struct{first=one}\n")?;
@@ -216,10 +219,35 @@ fn no_task_runs_without_the_value_of_its_secret() -> Result<()> {
     disk().remove_file(&secret)?;
     up.produce("two")?;
     workers["spec"]["config"]["offset.flush.interval.ms"] = json!(250);
-    up.declare(&[workers, sink])?;
+    up.declare(&[workers.clone(), sink.clone()])?;
     up.wait_for("connectors", "archive", "InvalidSecret", "does not exist")?;
     up.wait_for_field("archive", "/state", &json!("STOPPED"))
         .with_context(|| format!("{:?}", up.read("out")))?;
     write(&secret, "second")?;
-    up.wait_for_file("out", "Struct{first=one}\nStruct{second=two}\n")
+    up.wait_for_file("out", "Struct{first=one}\nStruct{second=two}\n")?;
+
+    // A change during a pause applies to the records that have waited.
+    sink["spec"]["state"] = json!("Paused");
+    up.declare(&[workers.clone(), sink.clone()])?;
+    up.wait_for("connectors", "archive", "Paused", "")?;
+    up.produce("three")?;
+    sink["spec"]["config"]["file"] = json!("other");
+    sink["spec"]["state"] = json!("Running");
+    up.declare(&[workers.clone(), sink.clone()])?;
+    up.wait_for_file("other", "Struct{second=three}\n")?;
+
+    // So does a change while no worker runs.
+    workers["spec"]["replicas"] = json!(0);
+    up.declare(&[workers.clone(), sink.clone()])?;
+    up.wait_for("connects", "etl", "Stopped", "")?;
+    up.produce("four")?;
+    write(&up.path("names"), "file=last")?;
+    workers["spec"]["replicas"] = json!(1);
+    sink["spec"]["config"]["file"] = json!("${file:names:file}");
+    up.declare(&[workers.clone(), sink.clone()])?;
+    up.wait_for_file("last", "Struct{second=four}\n")?;
+
+    workers["spec"]["config"]["config.providers"] = json!("env");
+    up.declare(&[workers, sink])?;
+    up.wait_for("connects", "etl", "InvalidSpec", "still refers to").map(drop)
 }

@@ -14,9 +14,11 @@ use crate::security::secret::{Data, OwnedSecret};
 pub const PASSWORD_KEY: &str = "password";
 const USERNAME: &str = "klamm";
 const PACKAGE: &str = "org.apache.kafka.connect.rest.basic.auth.extension";
-/// Adds the login to the JVM's JAAS configuration. A system property would replace the user's, such as one for Kerberos.
+/// Either system property can add the login to the JVM's JAAS configuration. The other is left to the user.
+pub(super) const SECURITY_PROPERTY: &str = "java.security.properties";
+pub(super) const JAAS_PROPERTY: &str = "java.security.auth.login.config";
 pub(super) const SECURITY_FILE: &str = "rest.security";
-const JAAS_FILE: &str = "rest-jaas.conf";
+pub(super) const JAAS_FILE: &str = "rest-jaas.conf";
 const PASSWORDS_FILE: &str = "rest-passwords.properties";
 /// The `Authorization` header of the probes.
 pub(crate) const HEADER_FILE: &str = "rest-authorization";
@@ -46,14 +48,18 @@ pub(super) fn check_protocol(config: &Data) -> Result<(), PlatformError> {
     }
 }
 
-pub(super) fn files(password: &str, settings_dir: &str) -> Data {
+pub(super) fn files(
+    connect: &Connect,
+    password: &str,
+    settings_dir: &str,
+) -> Result<Data, PlatformError> {
     assert!(!password.is_empty(), "the login module accepts anyone if it has no password");
     let quoted_dir = settings_dir.replace('\\', "\\\\").replace('"', "\\\"");
     let module = format!(
         "{PACKAGE}.PropertyFileLoginModule required file=\"{quoted_dir}/{PASSWORDS_FILE}\""
     );
     let passwords = Data::from([(USERNAME.to_owned(), password.to_owned())]);
-    Data::from([
+    let mut files = Data::from([
         (
             SECURITY_FILE.to_owned(),
             format!("login.config.url.1={}\n", file_url(settings_dir, JAAS_FILE)),
@@ -61,7 +67,25 @@ pub(super) fn files(password: &str, settings_dir: &str) -> Data {
         (JAAS_FILE.to_owned(), format!("KafkaConnect {{ {module}; }};\n")),
         (PASSWORDS_FILE.to_owned(), crate::security::settings::java_properties(&passwords)),
         (HEADER_FILE.to_owned(), header(password)),
-    ])
+    ]);
+    let sets = |property: &str| {
+        let mut variables = connect.spec.template.iter().flat_map(|template| &template.env);
+        variables.any(|variable| {
+            variable["value"]
+                .as_str()
+                .is_some_and(|value| value.contains(&format!("-D{property}=")))
+        })
+    };
+    if sets(SECURITY_PROPERTY) {
+        if sets(JAAS_PROPERTY) {
+            return Err(PlatformError::Invalid(format!(
+                "spec.template.env: the REST login needs either {SECURITY_PROPERTY} or {JAAS_PROPERTY}; hint: name \
+                 your JAAS file with login.config.url.1 in your security properties"
+            )));
+        }
+        files.remove(SECURITY_FILE);
+    }
+    Ok(files)
 }
 
 /// Returns the password, if one has been generated.

@@ -14,7 +14,8 @@ pub(crate) mod references;
 pub mod rest;
 pub(crate) mod revisions;
 pub(crate) mod settings;
-pub(crate) mod stored;
+pub(crate) mod start;
+mod stored;
 pub(crate) mod survey;
 #[cfg(test)]
 mod tests;
@@ -70,9 +71,12 @@ pub fn java_arguments(
         arguments
             .push(format!("-Dlog4j.configuration={}", file_url(settings_dir, OLD_LOGGING_FILE)));
     }
-    if revision.has_file(login::SECURITY_FILE) {
-        arguments
-            .push(format!("-Djava.security.properties={settings_dir}/{}", login::SECURITY_FILE));
+    let logins = [
+        (login::SECURITY_PROPERTY, login::SECURITY_FILE),
+        (login::JAAS_PROPERTY, login::JAAS_FILE),
+    ];
+    if let Some((property, file)) = logins.iter().find(|(_, file)| revision.has_file(file)) {
+        arguments.push(format!("-D{property}={settings_dir}/{file}"));
     }
     arguments.extend([
         "-cp".to_owned(),

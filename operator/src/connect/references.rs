@@ -15,7 +15,7 @@ use crate::security::secret::{Data, read_referenced};
 const CAUSE_CHARS_MAX: usize = 400;
 /// The usual names of the providers of Kafka and Strimzi that workers lack by default. Other names are
 /// not refused, because connectors use the same syntax for their own templates.
-const FOREIGN_PROVIDERS: [&str; 9] = [
+const FOREIGN_PROVIDERS: [&str; 11] = [
     "secret",
     "secrets",
     "configmaps",
@@ -25,6 +25,8 @@ const FOREIGN_PROVIDERS: [&str; 9] = [
     "strimzidir",
     "strimzienv",
     "strimzifile",
+    "strimzisecrets",
+    "configmap",
 ];
 
 /// A part of a setting's value.

@@ -128,7 +128,7 @@ pub(crate) async fn publish(
     if connect.has_rest_login() {
         login::check_protocol(&config)?;
         config.insert("rest.extension.classes".to_owned(), login::extension_class());
-        files.extend(login::files(&password, &layout.settings_dir));
+        files.extend(login::files(connect, &password, &layout.settings_dir)?);
     }
     files.extend(settings::files(connect, config, client, &layout, state.exactly_once));
     let stored = secret.stored.as_ref().map(|secret| secret.data.clone()).unwrap_or_default();

@@ -1,7 +1,4 @@
-//! Reads the connectors in the configuration topic while no worker runs.
-//!
-//! Workers start those connectors before their REST port opens. One that refers to a value which is gone would run with
-//! the reference as text, so it is paused first.
+//! Reads the connectors in the configuration topic, and pauses them there, without a worker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,6 +38,12 @@ pub(crate) struct StoredConnector {
     pub(crate) is_idle: bool,
 }
 
+impl StoredConnector {
+    pub(super) fn configs(&self) -> impl Iterator<Item = &Data> {
+        self.config.iter().chain(self.tasks.values())
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct StoredConnectors(pub(crate) BTreeMap<String, StoredConnector>);
 
@@ -77,7 +80,7 @@ impl StoredConnectors {
         let mut bytes = 0;
         for (name, connector) in &self.0 {
             bytes += name.len() + ENTRY_BYTES * (1 + connector.tasks.len());
-            for (key, value) in connector.config.iter().chain(connector.tasks.values()).flatten() {
+            for (key, value) in connector.configs().flatten() {
                 bytes += key.len() + value.len() + ENTRY_BYTES;
             }
         }

@@ -26,6 +26,9 @@ impl Context<'_> {
         let name = self.name().to_owned();
         match (step, observed.goal.clone()) {
             (Step::SetState(state), _) => {
+                if state == DesiredConnectorState::Running {
+                    self.await_rights()?;
+                }
                 self.set_state(state, observed.report.connector.state).await?
             }
             (Step::RestartFailed, _) => {
@@ -58,18 +61,17 @@ impl Context<'_> {
                 };
                 self.memory.change.start(Stage::Validating, request);
             }
-            (Step::Submit, Goal::Configured { config, group, .. }) => {
+            (Step::Submit, Goal::Configured { config, group, resets_offsets }) => {
                 // The Connect adds the group in the status to the workers' User.
-                self.status.group.clone_from(&group);
-                if group.is_some_and(|group| {
-                    dependents::awaits_rule(self.connect, self.cluster, self.resources, &group)
-                }) {
-                    return Err(applying(
-                        "waiting for the workers' User to get the rights for the sink's group",
-                    ));
-                }
+                self.status.group = group;
+                self.await_rights()?;
                 self.memory.change.submitted = Some(config.clone());
-                let initial_state = (!observed.exists).then_some(self.connector.spec.state);
+                let state = if resets_offsets {
+                    DesiredConnectorState::Stopped
+                } else {
+                    self.connector.spec.state
+                };
+                let initial_state = (!observed.exists).then_some(state);
                 let request = async move {
                     match initial_state {
                         Some(state) => rest.create(&name, &config, state).await?,
@@ -84,6 +86,19 @@ impl Context<'_> {
             }
         }
         Ok(())
+    }
+
+    fn await_rights(&self) -> Result<(), Problem> {
+        match &self.status.group {
+            Some(group)
+                if dependents::awaits_rule(self.connect, self.cluster, self.resources, group) =>
+            {
+                Err(applying(
+                    "waiting for the workers' User to get the rights for the sink's group",
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) async fn set_state(

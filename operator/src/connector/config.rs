@@ -1,6 +1,6 @@
 //! The configuration that is sent to the workers, and their verdict on it. Performs no I/O.
 
-use crds::Connector;
+use crds::{Connector, ConnectorStatus};
 use serde_json::Value;
 
 use crate::security::secret::Data;
@@ -44,15 +44,20 @@ pub(super) fn last_reset(running: &Data) -> Option<String> {
     Some(running.get(RESET_KEY)?.chars().take(64).collect())
 }
 
-/// Adds the used reset tokens, and returns whether the spec's is new. The resource was created with `initial`.
+/// Adds the used reset tokens, and returns whether the spec's is new.
 pub(super) fn add_tokens(
     config: &mut Data,
     connector: &Connector,
-    initial: Option<&String>,
+    status: &ConnectorStatus,
     running: Option<&Data>,
 ) -> bool {
     let token = connector.spec.reset.as_ref().map(|reset| &reset.token);
+    let initial = status.initial_reset.as_ref();
     let Some(running) = running else {
+        // Retained offsets can be deleted only once the connector exists. It gets the token after that.
+        if token.is_some() && token != initial && token != status.last_reset.as_ref() {
+            return true;
+        }
         config.extend(token.map(|token| (RESET_KEY.to_owned(), token.clone())));
         return false;
     };

@@ -20,25 +20,32 @@ pub(super) fn connect_default(connector: &str) -> String {
     format!("connect-{connector}")
 }
 
-fn for_new_sink(connector: &Connector, connect: &Connect) -> String {
-    if let Some(group) = connector.status.as_ref().and_then(|status| status.group.clone()) {
-        return group;
-    }
+fn may_override(connect: &Connect) -> bool {
     let settings = &connect.spec.config;
     let policy = settings
         .get(POLICY_KEY)
         .and_then(|policy| policy.trim().rsplit('.').next())
         .unwrap_or("All");
     let allowed = settings.get("connector.client.config.override.allowlist");
-    let may_override = match policy.trim_end_matches("ConnectorClientConfigOverridePolicy") {
+    match policy.trim_end_matches("ConnectorClientConfigOverridePolicy") {
         "None" | "Principal" => false,
         "Allowlist" => {
             allowed.is_some_and(|keys| keys.split(',').any(|key| key.trim() == "group.id"))
         }
         _ => true,
-    };
-    let name = connector.connector_name();
-    if may_override { format!("{}.{name}", connect.group_id()) } else { connect_default(name) }
+    }
+}
+
+fn own_default(connector: &Connector, connect: &Connect) -> String {
+    format!("{}.{}", connect.group_id(), connector.connector_name())
+}
+
+fn for_new_sink(connector: &Connector, connect: &Connect) -> String {
+    match connector.status.as_ref().and_then(|status| status.group.clone()) {
+        Some(group) => group,
+        None if may_override(connect) => own_default(connector, connect),
+        None => connect_default(connector.connector_name()),
+    }
 }
 
 fn is_sink(config: &Data, type_: ConnectorType) -> bool {
@@ -78,28 +85,43 @@ pub(super) fn add_settings(
     connect: &Connect,
     type_: ConnectorType,
     running: Option<&Data>,
-) {
+) -> Result<(), String> {
     let name = connector.connector_name();
-    let inherit = |config: &mut Data, key: &str| {
-        if let Some(value) = running.and_then(|running| running.get(key)) {
-            config.entry(key.to_owned()).or_insert_with(|| value.clone());
-        }
-    };
-    inherit(config, GROUP_KEY);
+    let is_declared = config.contains_key(GROUP_KEY);
+    if let Some(group) = running.and_then(|running| running.get(GROUP_KEY)) {
+        config.entry(GROUP_KEY.to_owned()).or_insert_with(|| group.clone());
+    }
     if !is_sink(config, type_) {
-        return;
+        return Ok(());
     }
     let current = running.and_then(|running| in_effect(running, name, type_));
     let group =
         overridden(config).or(current.clone()).unwrap_or_else(|| for_new_sink(connector, connect));
-    if current.as_ref() == Some(&group) {
-        inherit(config, ICEBERG_GROUP_KEY);
-    } else if group != connect_default(name) {
-        if connector.spec.class.contains("IcebergSink") {
-            config.entry(ICEBERG_GROUP_KEY.to_owned()).or_insert_with(|| group.clone());
-        }
-        config.entry(GROUP_KEY.to_owned()).or_insert(group);
+    // A re-created resource would find no other group again.
+    let own = own_default(connector, connect);
+    if !is_declared && group != own && group != connect_default(name) {
+        return Err(format!(
+            "the sink has its offsets in the group {group:?}, which the spec does not name; hint: set \
+             spec.config[{GROUP_KEY:?}] to that, or to {own:?} to start anew"
+        ));
     }
+    let is_unchanged = current.as_ref() == Some(&group);
+    let needs_iceberg_group = match running.and_then(|running| running.get(ICEBERG_GROUP_KEY)) {
+        Some(_) => true,
+        None => !is_unchanged && group != connect_default(name),
+    };
+    if needs_iceberg_group && connector.spec.class.contains("IcebergSink") {
+        config.entry(ICEBERG_GROUP_KEY.to_owned()).or_insert_with(|| group.clone());
+    }
+    if group != connect_default(name) {
+        config.entry(GROUP_KEY.to_owned()).or_insert(group);
+    } else if !may_override(connect)
+        || running.is_some_and(|running| !running.contains_key(GROUP_KEY))
+    {
+        // Naming the default would only be refused, or restart the tasks.
+        config.remove(GROUP_KEY);
+    }
+    Ok(())
 }
 
 /// Refuses the later of two sinks with one group, because each would get only part of the records.

@@ -52,6 +52,9 @@ pub(crate) struct Memory {
     last_transition: Option<apply::Transition>,
     /// The marker of the values that the workers lack, and since when.
     undelivered_since: Option<(String, Duration)>,
+    outdated_tasks: Option<observe::OutdatedTasks>,
+    /// Whether the tasks matched the connector and its spec, so that their configurations need not be read.
+    are_tasks_current: bool,
     reader: offsets::Reader,
     tracker: progress::Tracker,
 }

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::connect::api::{ConnectorType, Report, State};
 use crate::connect::references::{Sources, has_provider};
+use crate::connect::rest::RestError;
 use crate::connect::{client, dependents, providers};
 use crate::security::secret::Data;
 
@@ -33,6 +34,24 @@ struct Existing {
     config: Data,
     tasks: Vec<Data>,
     group: Option<String>,
+}
+
+impl Existing {
+    /// Whether the tasks refer to nothing that the connector does not.
+    fn has_same_references(&self) -> bool {
+        let mut settings = self.tasks.iter().flatten();
+        settings.all(|(key, value)| {
+            providers(value).next().is_none() || self.config.get(key) == Some(value)
+        })
+    }
+}
+
+/// Tasks with a setting that the connector is to lose.
+pub(super) struct OutdatedTasks {
+    tasks: Vec<Data>,
+    /// The connector's configuration that they were created from, and when it last had that.
+    config: Data,
+    seen_at: Duration,
 }
 
 impl<'a> Context<'a> {
@@ -59,9 +78,10 @@ impl<'a> Context<'a> {
         let mut is_remedied = false;
         if let Some(existing) = &existing {
             let resolvable = values.resolvable();
-            has_unresolved_reference = resolvable
-                .unresolved(&existing.config, Some(self.connector))
-                .is_some()
+            // A reference that a running connector has lived with is its own template.
+            let declared =
+                Some(self.connector).filter(|_| report.connector.state != State::Running);
+            has_unresolved_reference = resolvable.unresolved(&existing.config, declared).is_some()
                 || existing.tasks.iter().any(|task| resolvable.unresolved(task, None).is_some());
             self.status.last_reset = config::last_reset(&existing.config);
             if self.memory.change.stage != Stage::Submitting {
@@ -79,10 +99,16 @@ impl<'a> Context<'a> {
             }
             (None, Err(problem)) => Err(problem),
         };
+        let exists = existing.is_some();
+        let has_same_references = existing.as_ref().is_some_and(Existing::has_same_references);
+        let outdated_for = self.track_outdated_tasks(existing, goal.as_ref().ok());
+        self.memory.are_tasks_current =
+            matches!(goal, Ok(Goal::Reached)) && has_same_references && outdated_for.is_none();
         Ok(Observed {
-            exists: existing.is_some(),
+            exists,
             report,
             has_unresolved_reference,
+            outdated_for,
             goal: goal.unwrap_or_else(Goal::Blocked),
             stage: self.memory.change.stage,
             rejection: self.memory.change.rejection.clone(),
@@ -94,14 +120,47 @@ impl<'a> Context<'a> {
         })
     }
 
+    fn track_outdated_tasks(
+        &mut self,
+        existing: Option<Existing>,
+        goal: Option<&Goal>,
+    ) -> Option<Duration> {
+        let known = self.memory.outdated_tasks.take();
+        let Existing { config, tasks, .. } = existing?;
+        let known = known.filter(|known| known.tasks == tasks);
+        if let Some(Goal::Configured { config: desired, .. }) = goal
+            && known.as_ref().is_none_or(|known| known.config == config)
+        {
+            let is_replaced = |(key, value): (&String, &String)| {
+                config.get(key) == Some(value) && desired.get(key) != Some(value)
+            };
+            if tasks.iter().flatten().any(is_replaced) {
+                self.memory.outdated_tasks =
+                    Some(OutdatedTasks { tasks, config, seen_at: self.now.tick });
+            }
+            return None;
+        }
+        let known = self.memory.outdated_tasks.insert(known?);
+        let is_replaced = |(key, value): (&String, &String)| {
+            known.config.get(key) == Some(value) && config.get(key) != Some(value)
+        };
+        tasks.iter().flatten().any(is_replaced).then(|| self.now.tick - known.seen_at)
+    }
+
     async fn read_existing(&self, report: &Report) -> Result<Option<Existing>, Problem> {
-        let Some(config) =
-            self.rest.config(self.name()).await.map_err(|error| self.problem(error))?
-        else {
+        // One connector's code can block the thread that answers these requests, while all tasks go on.
+        let problem = |error| match error {
+            RestError::Unreachable(cause) => applying(&format!("the workers are busy: {cause}")),
+            error => self.problem(error),
+        };
+        let Some(config) = self.rest.config(self.name()).await.map_err(problem)? else {
             return Ok(None);
         };
-        let tasks =
-            self.rest.task_configs(self.name()).await.map_err(|error| self.problem(error))?;
+        let is_steady = self.memory.are_tasks_current && report.connector.state == State::Running;
+        let mut tasks = Vec::new();
+        if !is_steady && self.connector.metadata.deletion_timestamp.is_none() {
+            tasks = self.rest.task_configs(self.name()).await.map_err(problem)?;
+        }
         let group = group::in_effect(&config, self.name(), report.type_);
         Ok(Some(Existing { config, tasks, group }))
     }
@@ -157,14 +216,10 @@ impl<'a> Context<'a> {
     ) -> Result<Goal, Problem> {
         let running = existing.map(|existing| &existing.config);
         let type_ = self.declared_type(running, report).await?;
-        group::add_settings(&mut desired, self.connector, self.connect, type_, running);
+        group::add_settings(&mut desired, self.connector, self.connect, type_, running)
+            .map_err(invalid)?;
         config::add_fields(&mut desired, self.connector, running);
-        let resets_offsets = config::add_tokens(
-            &mut desired,
-            self.connector,
-            self.status.initial_reset.as_ref(),
-            running,
-        );
+        let resets_offsets = config::add_tokens(&mut desired, self.connector, self.status, running);
         let group = group::in_effect(&desired, self.name(), type_);
         if let Some(group) = &group {
             group::check_unshared(group, self.connector, self.connect, self.resources)
@@ -282,7 +337,7 @@ impl<'a> Context<'a> {
             return Err(invalid(format!("{refusal}; hint: give the sink its own group")));
         }
         if resets_offsets
-            && let Some(refusal) = self.refusal(current, Change::RemoveOffsets).await?
+            && let Some(refusal) = self.refusal(current.or(group), Change::RemoveOffsets).await?
         {
             return Err((ConnectorReason::ResetFailed, refusal));
         }

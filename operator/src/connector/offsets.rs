@@ -1,6 +1,8 @@
 //! Reads a connector's offsets, and the topics that it waits for, between reconciles.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::Duration;
 
 use crds::conditions::{self, Condition, ConditionStatus};
@@ -14,7 +16,7 @@ use crate::background::Background;
 use crate::connect::api::{ConnectorType, Report};
 use crate::connect::rest::Rest;
 use crate::consumer_group::positions;
-use crate::kafka::{Admin, AdminError};
+use crate::kafka::{Admin, AdminError, Partition};
 use crate::security::secret::Data;
 
 /// To read a source's offsets, a worker may read its whole offsets topic.
@@ -46,8 +48,12 @@ struct Reading {
     missing: Result<MissingTopics, AdminError>,
 }
 
+/// For a sink that starts at the end: where each partition without an offset ended when it was first seen.
+type FirstEnds = Rc<RefCell<BTreeMap<Partition, i64>>>;
+
 #[derive(Default)]
 pub(super) struct Reader {
+    first_ends: FirstEnds,
     task: Option<Background<Reading>>,
     started_at: Option<Duration>,
     pub(super) missing: MissingTopics,
@@ -63,6 +69,7 @@ struct Query {
     topics: BTreeSet<String>,
     /// Whether a sink reads a partition without an offset from its start.
     starts_at_earliest: bool,
+    first_ends: FirstEnds,
     denied_topics: BTreeSet<String>,
     producer_id: Option<String>,
     /// Whether other workers have a connector of this name, so that only the address tells their clients apart.
@@ -76,12 +83,12 @@ impl Query {
                 Err("the group comes from a provider".to_owned())
             }
             Some(group) => self.sink_offsets(group).await.map_err(|error| error.to_string()),
-            None => self.source_offsets().await,
+            None => self.offsets_from_workers().await,
         };
         Reading { offsets, missing: self.missing_topics().await }
     }
 
-    async fn source_offsets(&self) -> Result<Vec<ConnectorOffset>, String> {
+    async fn offsets_from_workers(&self) -> Result<Vec<ConnectorOffset>, String> {
         let response =
             self.rest.offsets(&self.connector).await.map_err(|error| error.to_string())?;
         let offsets = response.offsets.iter().map(|entry| ConnectorOffset {
@@ -113,12 +120,18 @@ impl Query {
         let positions = positions(&self.admin, topics, &committed).await?;
         let offsets = positions.into_iter().map(|(partition, position)| {
             let retained = position.end - position.start;
+            let uncommitted = || {
+                let first_end =
+                    *self.first_ends.borrow_mut().entry(partition.clone()).or_insert(position.end);
+                if self.starts_at_earliest || retained == 0 {
+                    return Some(retained);
+                }
+                (position.end > first_end).then_some(position.end - first_end)
+            };
             ConnectorOffset {
                 partition: partition.to_string(),
                 offset: position.committed.map(|offset| offset.to_string()),
-                lag: position
-                    .lag()
-                    .or((self.starts_at_earliest || retained == 0).then_some(retained)),
+                lag: position.lag().or_else(uncommitted),
             }
         });
         Ok(offsets.collect())
@@ -168,6 +181,9 @@ impl Context<'_> {
         if self.connector.spec.state != DesiredConnectorState::Running {
             conditions::clear(&mut self.status.conditions, PROGRESSING);
         }
+        if self.status.running_tasks == 0 {
+            self.memory.reader.first_ends.borrow_mut().clear();
+        }
         let cause = status::failure(report, &self.redactor).unwrap_or_default();
         let reader = &self.memory.reader;
         let mut interval = INTERVAL_MIN;
@@ -199,7 +215,12 @@ impl Context<'_> {
     }
 
     fn query(&self, type_: ConnectorType, running: &Data, cause: &str) -> Result<Query, String> {
-        let group = group::in_effect(running, self.name(), type_);
+        // Only the workers can read the offsets of a sink that reads another cluster.
+        let is_local = ["consumer", "producer"]
+            .iter()
+            .all(|client| !running.contains_key(&format!("{client}.override.bootstrap.servers")));
+        let group = group::in_effect(running, self.name(), type_).filter(|_| is_local);
+        let cause = if is_local { cause } else { "" };
         if group.as_ref().is_some_and(|group| !self.scope().covers(group)) {
             return Err("the namespace has no grant for the sink's group".to_owned());
         }
@@ -232,6 +253,7 @@ impl Context<'_> {
                 .collect(),
             producer_id: running.get("producer.override.client.id").cloned(),
             has_namesake,
+            first_ends: Rc::clone(&self.memory.reader.first_ends),
         })
     }
 

@@ -4,11 +4,17 @@
 //! validate ─▶ for a reset: stop, delete the offsets ─▶ submit ─▶ resume
 //! ```
 
+use std::time::Duration;
+
+use crds::connect::connector::ConnectorReason;
 use crds::connect::connector::DesiredConnectorState::{self, Paused, Running, Stopped};
 
 use super::{Problem, applying};
 use crate::connect::api::{Report, State};
 use crate::security::secret::Data;
+
+/// How long a connector may take to create its tasks.
+const RECONFIGURATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the resource asks for.
 #[derive(Clone, Debug)]
@@ -54,6 +60,8 @@ pub(super) struct Observed {
     pub(super) report: Report,
     /// Whether the connector or a task has a reference that the workers cannot resolve.
     pub(super) has_unresolved_reference: bool,
+    /// For how long the tasks have kept the configuration before the last change, if they have.
+    pub(super) outdated_for: Option<Duration>,
     pub(super) goal: Goal,
     pub(super) stage: Stage,
     /// Why the last attempt to reach this goal failed.
@@ -113,8 +121,16 @@ pub(super) fn plan(observed: &Observed, desired: DesiredConnectorState) -> Plan 
             plan.remove(observed, *deletes_offsets, *awaits_tasks)
         }
         _ if observed.stage.is_writing() => plan.wait("the workers are applying a change"),
-        Goal::Configured { resets_offsets, .. } => plan.configure(observed, *resets_offsets),
+        Goal::Configured { resets_offsets, .. } => {
+            plan.configure(observed, *resets_offsets, desired)
+        }
         Goal::Reached if !is_safe => plan.wait("stopping tasks that lack the value of a Secret"),
+        Goal::Reached
+            if observed.outdated_for.is_some()
+                && observed.report.connector.state != State::Failed =>
+        {
+            plan.await_new_tasks(observed)
+        }
         // Only the declared configuration is resumed: the previous one may be why the connector was stopped.
         Goal::Reached => match (observed.report.connector.state, desired) {
             (State::Stopped, Running | Paused) | (State::Paused, Running) => {
@@ -150,14 +166,43 @@ impl Plan {
         self.wait("stopping the connector to delete its offsets");
     }
 
-    fn configure(&mut self, observed: &Observed, resets_offsets: bool) {
+    fn configure(
+        &mut self,
+        observed: &Observed,
+        resets_offsets: bool,
+        desired: DesiredConnectorState,
+    ) {
+        let keeps_running = desired == Running && observed.report.connector.state != State::Paused;
         self.wait("the workers are validating the configuration");
         match observed.stage {
             Stage::New => self.steps.push(Step::Validate),
             // The connector stays stopped until the token is stored, so repeating the deletion loses nothing.
             Stage::Validated if resets_offsets && observed.exists => self.delete_offsets(observed),
+            // A paused connector creates no new tasks, and the old ones would be the first to resume.
+            Stage::Validated
+                if observed.exists
+                    && !keeps_running
+                    && observed.report.connector.state != State::Stopped =>
+            {
+                if self.stop(observed) {
+                    self.steps.push(Step::Submit);
+                }
+            }
             Stage::Validated | Stage::OffsetsDeleted => self.steps.push(Step::Submit),
             Stage::Validating | Stage::BackingOff | Stage::DeletingOffsets | Stage::Submitting => {}
+        }
+    }
+
+    fn await_new_tasks(&mut self, observed: &Observed) {
+        let cause = "the tasks still have the previous configuration";
+        self.wait(cause);
+        if observed.report.connector.state == State::Paused {
+            self.stop(observed);
+        } else if observed.outdated_for > Some(RECONFIGURATION_TIMEOUT) {
+            let message = format!(
+                "{cause}; hint: the worker's log says why the connector creates no new ones"
+            );
+            self.unfinished = Some((ConnectorReason::InvalidConfig, message));
         }
     }
 

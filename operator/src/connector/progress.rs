@@ -73,7 +73,7 @@ impl Tracker {
         };
         let mut expected = BTreeMap::new();
         match connector.spec.state {
-            DesiredConnectorState::Running if is_sink => {
+            DesiredConnectorState::Running if is_sink && !offsets.is_empty() => {
                 let behind = offsets.into_iter().filter(|entry| entry.lag > Some(0));
                 expected.extend(behind.map(|entry| (entry.partition, entry.offset)));
             }
@@ -102,6 +102,11 @@ impl Tracker {
             )
         };
         let verdict = match overdue {
+            Some(_) if is_sink && progress.partitions == 0 => {
+                let hint =
+                    "check its topics, and that the Connect's spec.consumer lets it read them";
+                (ConnectorReason::NoProgress, format!("the sink reads no partition; hint: {hint}"))
+            }
             Some((_, partition)) if is_sink => {
                 stall(&format!("{partition} has unread records, but"))
             }

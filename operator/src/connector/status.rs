@@ -87,15 +87,15 @@ fn failure_message(
         (None, Some(time)) => format!("restart {} is at {time}", restarts + 1),
         (None, None) => "spec.autoRestart allows no further restart".to_owned(),
     };
-    let hint = if is_denial(cause) {
-        "add the right to the Connect's spec.producer, consumer or acls"
+    let remedy = if is_denial(cause) {
+        "check the Connect's spec.producer, consumer and acls"
     } else {
-        let name = connector.metadata.name.as_deref().unwrap_or_default();
-        &format!(
-            "the worker's log has the stack trace; remove the cause, and run `klamm connector restart {name} --failed`"
-        )
+        "the worker's log has the stack trace; remove the cause"
     };
-    format!("{cause} ({outlook}); hint: {hint}")
+    let name = connector.metadata.name.as_deref().unwrap_or_default();
+    format!(
+        "{cause} ({outlook}); hint: {remedy}, and run `klamm connector restart {name} --failed`"
+    )
 }
 
 /// The reason and message of `Ready`, for a connector that has its configuration.
@@ -122,7 +122,7 @@ pub(super) fn readiness(
     }
     match desired {
         DesiredConnectorState::Running if report.tasks.is_empty() => {
-            applying("the connector has no tasks yet")
+            applying("the connector has no tasks yet; hint: if that lasts, see the worker's log")
         }
         DesiredConnectorState::Running if missing.is_blocking => {
             (ConnectorReason::TopicNotFound, missing.message())

@@ -47,6 +47,7 @@ fn observed(report: Report, goal: Goal, stage: Stage) -> Observed {
         exists: true,
         report,
         has_unresolved_reference: false,
+        outdated_for: None,
         goal,
         stage,
         rejection: None,
@@ -68,10 +69,28 @@ fn a_reset_validates_stops_deletes_stores_its_token_and_resumes() {
         (stopped(), Goal::Reached, Stage::Submitting, None),
         (stopped(), Goal::Reached, Stage::New, Some(Step::SetState(Running))),
         (running(), Goal::Reached, Stage::New, None),
+        // Without a reset, only a paused connector is stopped.
+        (running(), configured(false), Stage::Validated, Some(Step::Submit)),
+        (
+            report(State::Paused, Some(State::Paused)),
+            configured(false),
+            Stage::Validated,
+            Some(Step::SetState(Stopped)),
+        ),
     ] {
         let observed = observed(report, goal, stage);
         assert_eq!(plan::plan(&observed, Running).steps, Vec::from_iter(expected), "{observed:?}");
     }
+}
+
+#[test]
+fn tasks_with_the_previous_configuration_are_reported_and_not_resumed() {
+    let plan = |state| {
+        let current = observed(report(state, Some(state)), Goal::Reached, Stage::New);
+        plan::plan(&Observed { outdated_for: Some(Duration::MAX), ..current }, Running)
+    };
+    assert_eq!(plan(State::Paused).steps, [Step::SetState(Stopped)]);
+    assert_eq!(plan(State::Running).unfinished.unwrap().0, ConnectorReason::InvalidConfig);
 }
 
 fn all_observations() -> Vec<Observed> {
@@ -147,6 +166,8 @@ fn no_plan_runs_what_must_rest_or_deletes_what_must_stay() {
                     Step::SetState(Stopped) => {
                         deletes
                             || observed.has_unresolved_reference
+                            || desired != Running
+                            || report.connector.state == State::Paused
                             || matches!(goal, Goal::Removed { .. })
                     }
                     Step::RestartFailed => may_run && observed.is_restart_due,
@@ -185,14 +206,14 @@ fn only_a_new_sink_gets_a_group_from_the_operator() {
         let workers = json!({ "clusterRef": { "name": "c" }, "groupId": "g", "config": { "connector.client.config.override.policy": policy } });
         let mut config: Data = from_json(declared);
         let running: Option<Data> = from_json(running);
-        group::add_settings(
+        let result = group::add_settings(
             &mut config,
             &connector(json!({})),
             &Connect::new("etl", from_json(workers)),
             type_,
             running.as_ref(),
         );
-        json!(config)
+        json!(result.ok().map(|()| config))
     };
     let plain = || json!({ "topics": "t" });
     let with =
@@ -202,7 +223,14 @@ fn only_a_new_sink_gets_a_group_from_the_operator() {
     assert_eq!(settings(plain(), Value::Null, sink, "None"), plain());
     assert_eq!(settings(plain(), Value::Null, ConnectorType::Source, "All"), plain());
     assert_eq!(settings(plain(), plain(), sink, "All"), plain());
-    assert_eq!(settings(plain(), with("theirs"), sink, "All"), with("theirs"));
+    assert_eq!(settings(plain(), with("theirs"), sink, "All"), Value::Null);
+    let mut mistyped = with("g.lake");
+    mistyped["iceberg.connect.group-id"] = json!("typo");
+    assert_eq!(settings(plain(), mistyped, sink, "All"), with("g.lake"));
+    assert_eq!(
+        settings(json!({ "topics": "t", key: "connect-lake" }), plain(), sink, "All"),
+        plain()
+    );
     assert_eq!(
         settings(json!({ "topics": "t", key: "new" }), with("old"), sink, "All"),
         with("new")
@@ -211,12 +239,17 @@ fn only_a_new_sink_gets_a_group_from_the_operator() {
 
 #[test]
 fn each_token_resets_once_and_the_first_never() {
+    let status =
+        ConnectorStatus { initial_reset: Some("a".to_owned()), ..ConnectorStatus::default() };
     let mut running = Data::new();
+    let before_creation = connector(json!({ "reset": { "token": "b" } }));
+    assert!(
+        config::add_tokens(&mut running, &before_creation, &status, None) && running.is_empty()
+    );
     let resets = ["a", "b", "a", "c", "b", "c"].map(|token| {
         let mut config = Data::new();
         let declared = connector(json!({ "reset": { "token": token } }));
-        let resets =
-            config::add_tokens(&mut config, &declared, Some(&"a".to_owned()), Some(&running));
+        let resets = config::add_tokens(&mut config, &declared, &status, Some(&running));
         assert_eq!(resets, config != running, "only a reset restarts the tasks");
         running = config;
         resets

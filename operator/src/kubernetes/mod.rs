@@ -319,7 +319,7 @@ impl Kubernetes {
         let is_retained = cluster.spec.storage.on_delete == VolumePolicy::Retain
             || cluster.spec.paused
             || cluster.spec.deletion_protection;
-        if is_retained || is_orphan_deletion(cluster, &sets) {
+        if is_retained || is_orphan_deletion(&cluster.metadata, &sets) {
             return Ok(());
         }
         for set in &sets {
@@ -333,11 +333,11 @@ impl Kubernetes {
     }
 }
 
-/// Whether a Cluster was deleted with `--cascade=orphan`. Kubernetes adds the `orphan` finalizer,
+/// Whether a resource was deleted with `--cascade=orphan`. Kubernetes adds the `orphan` finalizer,
 /// and removes it once the dependents' owner references are gone.
-fn is_orphan_deletion(cluster: &Cluster, sets: &[Rc<serde_json::Value>]) -> bool {
+fn is_orphan_deletion(meta: &kube::core::ObjectMeta, sets: &[Rc<serde_json::Value>]) -> bool {
     const ORPHAN_FINALIZER: &str = "orphan";
-    cluster.metadata.finalizers.iter().flatten().any(|it| it == ORPHAN_FINALIZER)
+    meta.finalizers.iter().flatten().any(|it| it == ORPHAN_FINALIZER)
         || sets.iter().any(|set| write::controller_uid(set).is_none())
 }
 
@@ -635,7 +635,9 @@ fn has_finalizer(resource: &Resource) -> bool {
 fn needs_finalizer(resource: &Resource) -> bool {
     match resource {
         Resource::Cluster(it) => it.spec.storage.on_delete == VolumePolicy::Delete,
-        Resource::User(_) | Resource::Mirror(_) | Resource::Connector(_) => true,
+        Resource::User(_) | Resource::Mirror(_) | Resource::Connect(_) | Resource::Connector(_) => {
+            true
+        }
         _ => crate::tenancy::deletes_data(resource),
     }
 }

@@ -40,6 +40,11 @@ pub trait ConnectPlatform {
         false
     }
 
+    /// Whether a deleted Connect is to leave its workers running.
+    fn orphans_workers(&self, _: &Connect) -> bool {
+        false
+    }
+
     /// Stops the workers. Idempotent.
     fn stop_workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, ()>;
 
@@ -92,6 +97,8 @@ pub struct WorkerLayout {
 pub struct Workers {
     /// Why a worker has not started, while that may still pass.
     pub delay: Option<String>,
+    /// Whether the platform has been told to run workers, and replaces those that end.
+    pub is_started: bool,
     /// The number of workers that exist.
     pub count: i32,
     /// The host and REST port of each ready worker.

@@ -10,23 +10,23 @@ use crds::{Cluster, Connect, ConnectStatus, Key, Kind, Resource};
 use super::kinds::ResourceState;
 use super::status::{emit_events, set_ready, write_status};
 use super::{ReconcileResult, Requeue};
-use crate::connect::references::{Redactor, Resolvable, Salt, Sources};
+use crate::connect::references::{Redactor, Salt, Sources};
 use crate::connect::rest::Rest;
 use crate::connect::revisions::{self, Published};
+use crate::connect::start::StartGuard;
 use crate::connect::{
-    Problem, client, dependents, login, platform_problem, settings, stored, survey,
-    values_secret_name,
+    Problem, client, dependents, login, platform_problem, settings, survey, values_secret_name,
 };
 use crate::now::Now;
-use crate::platform::{ConnectPlatform, Event, Platform, PlatformError, Resources, Workers};
+use crate::platform::{ConnectPlatform, Platform, PlatformError, Resources, Workers};
 use crate::security::SecurityPlatform;
-use crate::security::secret::{Data, OwnedSecret, read_referenced};
+use crate::security::secret::{Data, OwnedSecret};
 use crate::tenancy::{self, DenialReason};
 
 /// How often the lists are read from workers that have not changed.
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a deletion waits for workers to stop, besides their grace period. Those on a lost node never do.
-const STOP_MARGIN_SECONDS: i64 = 30;
+/// How long a deletion waits for workers to stop. Those on a lost node never do.
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 struct Context<'a> {
     platform: &'a dyn ConnectPlatform,
@@ -200,9 +200,12 @@ impl Context<'_> {
             problem => problem.filter(|(reason, _)| *reason != ConnectReason::Starting),
         };
         let client = client::settings(self.security, connect, cluster).await?;
+        let guard =
+            StartGuard { platform, security: self.security, resources: self.resources, connect };
+        guard.check_removed_providers().await?;
         let published = self.write_secrets(&client, &workers).await.map_err(platform_problem)?;
-        if workers.count == 0 && connect.spec.replicas > 0 {
-            self.prepare_start(platform, &resource.cluster_key()).await?;
+        if !workers.is_started && connect.spec.replicas > 0 {
+            guard.prepare(&self.platform.worker_layout(connect).map_err(platform_problem)?).await?;
         }
         self.platform.run_workers(connect, &published.revision).await.map_err(platform_problem)?;
         if workers.settled_revision.as_ref() == Some(&published.revision.id) {
@@ -211,56 +214,6 @@ impl Context<'_> {
                 .map_err(platform_problem)?;
         }
         Ok(Applied { published, problem })
-    }
-
-    /// Makes sure that new workers are alone in their group, and start no connector without its values.
-    async fn prepare_start(&self, platform: &dyn Platform, cluster: &Key) -> Result<(), Problem> {
-        let connect = self.connect;
-        let not_ready =
-            |error: crate::AdminError| (ConnectReason::ClusterNotReady, error.to_string());
-        let admin = self.security.admin_client(cluster).map_err(not_ready)?;
-        let id = connect.group_id();
-        let group = crate::Admin::describe_group(&admin, id.clone()).await.map_err(not_ready)?;
-        if group.is_some_and(|group| group.members > 0) {
-            let hint = "stop the previous workers; killed ones leave after their session timeout";
-            return Err((
-                ConnectReason::GroupInUse,
-                format!("group {id} has other members; hint: {hint}"),
-            ));
-        }
-        let topic = connect.storage_topics().configs;
-        let failed = |cause: String| (ConnectReason::StepFailed, format!("topic {topic}: {cause}"));
-        let connectors = stored::read(&admin, &topic).await.map_err(failed)?;
-        let layout = self.platform.worker_layout(connect).map_err(platform_problem)?;
-        let name = values_secret_name(connect);
-        self.security.forget_secret(&self.key.namespace, &name);
-        let values = read_referenced(self.security, &self.key.namespace, &name)
-            .await
-            .map_err(platform_problem)?;
-        let resolvable =
-            Resolvable { connect, directory: &layout.secrets_dir, files: &values.data };
-        for (name, connector) in connectors.0.iter().filter(|(_, connector)| !connector.is_idle) {
-            let Some(config) = &connector.config else { continue };
-            let declared = self
-                .resources
-                .connectors(&self.key)
-                .find(|declared| declared.connector_name() == name);
-            let in_tasks =
-                || connector.tasks.values().find_map(|task| resolvable.unresolved(task, None));
-            let Some(setting) = resolvable.unresolved(config, declared).or_else(in_tasks) else {
-                continue;
-            };
-            stored::pause(&admin, &topic, name).await.map_err(|error| failed(error.to_string()))?;
-            let message =
-                format!("paused {name:?} until a Connector supplies the value of {setting:?}");
-            platform.emit(Event {
-                regarding: self.key.clone(),
-                is_warning: declared.is_none(),
-                reason: ConnectReason::ConnectorPaused.as_str().to_owned(),
-                message: self.redactor.apply(&message),
-            });
-        }
-        Ok(())
     }
 
     fn desired_dependents(&self, cluster: &Cluster) -> Result<Vec<Resource>, Problem> {
@@ -397,21 +350,30 @@ impl Context<'_> {
 
     /// Connectors that are deleted together with the Connect go first, because they need its workers.
     async fn delete(&self, platform: &dyn Platform, now: Now) -> Result<Requeue, PlatformError> {
-        let mut connectors =
-            self.resources.in_cluster(&self.key).filter(|(key, _)| key.kind == Kind::Connector);
-        if connectors.any(|(_, it)| it.meta().deletion_timestamp.is_some())
+        if self.platform.orphans_workers(self.connect) {
+            platform.remove_finalizer(&self.key).await?;
+            return Ok(Requeue::Settled);
+        }
+        let deleted_ms = self
+            .connect
+            .metadata
+            .deletion_timestamp
+            .as_ref()
+            .map_or(0, |time| time.0.as_millisecond());
+        let waited = Duration::from_millis(u64::try_from(now.wall_ms - deleted_ms).unwrap_or(0));
+        let may_follow = waited < platform.sibling_delay();
+        if self
+            .resources
+            .connectors(&self.key)
+            .any(|it| may_follow || it.metadata.deletion_timestamp.is_some())
             && !self.platform.workers(self.connect).await?.ready.is_empty()
         {
             return Ok(Requeue::Soon);
         }
         self.platform.stop_workers(self.connect).await?;
         // The workers need their User to commit their last offsets.
-        let grace =
-            self.connect.spec.template.clone().unwrap_or_default().termination_grace_period_seconds;
-        let deleted_at =
-            self.connect.metadata.deletion_timestamp.as_ref().map_or(0, |time| time.0.as_second());
-        if self.platform.workers(self.connect).await?.count > 0
-            && now.wall_ms / 1000 < deleted_at + grace + STOP_MARGIN_SECONDS
+        let has_user = self.resources.get(&dependents::user_key(self.connect)).is_some();
+        if has_user && waited < STOP_TIMEOUT && self.platform.workers(self.connect).await?.count > 0
         {
             return Ok(Requeue::Soon);
         }

@@ -82,7 +82,7 @@ pub(super) async fn reconcile(
 }
 
 /// Returns the other Connector that manages the same connector. One that is being deleted hands it over.
-fn holder(connector: &Connector, resources: &Resources) -> Option<crds::Key> {
+fn holder(connector: &Connector, resources: &Resources) -> Option<Connector> {
     let rank = |declared: &Connector| {
         let has_managed = declared.status.as_ref().is_some_and(|status| status.type_.is_some());
         let meta = &declared.metadata;
@@ -98,8 +98,7 @@ fn holder(connector: &Connector, resources: &Resources) -> Option<crds::Key> {
         .connectors(&connect)
         .filter(|other| other.connector_name() == connector.connector_name());
     let first = declaring.min_by_key(|other| rank(other))?;
-    (first.metadata.name != connector.metadata.name)
-        .then(|| crds::resource::key(Kind::Connector, &first.metadata))
+    (first.metadata.name != connector.metadata.name).then(|| first.clone())
 }
 
 /// Returns the reason and message of `Ready`, or `None` once a deletion is complete.
@@ -119,7 +118,9 @@ async fn run(
             .then(|| (ConnectorReason::ConnectNotFound, format!("{key} does not exist")));
     };
     if let Some(holder) = holder(connector, resources) {
-        // It resets nothing when it takes over.
+        // When it takes over, the workers keep their rights for the group, and nothing is reset.
+        status.group = holder.status.and_then(|status| status.group);
+        let holder = crds::resource::key(Kind::Connector, &holder.metadata);
         status.initial_reset = connector.spec.reset.as_ref().map(|reset| reset.token.clone());
         let hint =
             "delete this resource, or delete that one to take over the connector and its offsets";

@@ -177,6 +177,7 @@ impl LocalPlatform {
             self.with_worker(&key, |it| (it.is_ready, it.failure) = (it.process.is_some(), None));
         }
         self.with_worker(&key, |it| Workers {
+            is_started: it.process.is_some() || it.failure.is_some(),
             count: i32::from(it.process.is_some()),
             ready: Vec::from_iter(it.is_ready.then(|| ("127.0.0.1".to_owned(), it.port))),
             settled_revision: (it.is_ready || connect.spec.replicas == 0)

@@ -57,6 +57,7 @@ impl Worker {
     pub(super) fn state(&self) -> Workers {
         let Some(revision) = self.revision.borrow().clone() else { return Workers::default() };
         Workers {
+            is_started: true,
             count: 1,
             ready: vec![("client".to_owned(), self.port)],
             settled_revision: Some(revision),

@@ -118,6 +118,7 @@ impl Kubernetes {
             .as_u64()
             .and_then(|it| usize::try_from(it).ok())
             .unwrap_or_default();
+        workers.is_started = desired > 0;
         let is_updated = |pod: &Rc<Value>| {
             pod["metadata"]["labels"]["controller-revision-hash"] == set["status"]["updateRevision"]
         };
@@ -138,6 +139,11 @@ impl Kubernetes {
             pods.iter().partition(|it| pod::may_await_node(it, now_ms));
         workers.delay = waiting.iter().find_map(|it| pod::failure(it, &pod::WORKER, now_ms));
         workers.failure = others.iter().find_map(|it| pod::failure(it, &pod::WORKER, now_ms));
+        if roll::is_held(&set) {
+            let message = "the worker that failed with this spec was removed, and the others keep the previous one; hint: \
+                           correct the spec, or scale up again";
+            workers.failure.get_or_insert_with(|| message.to_owned());
+        }
         if workers.failure.is_none() && is_applied && pods.len() < desired {
             let event = self.latest_event(&set, &["FailedCreate", "SuccessfulCreate"], "").await;
             workers.failure =
@@ -194,6 +200,13 @@ impl ConnectPlatform for Kubernetes {
                 .render_workers(&unscaled, revision)
                 .iter()
                 .any(|object| roll::has_same_hash(object, &set))
+    }
+
+    fn orphans_workers(&self, connect: &Connect) -> bool {
+        super::is_orphan_deletion(
+            &connect.metadata,
+            &self.worker_objects(WatchedKind::StatefulSet, connect),
+        )
     }
 
     fn stop_workers<'a>(&'a self, connect: &'a Connect) -> PlatformFuture<'a, ()> {

@@ -8,10 +8,23 @@ use serde_json::Value;
 
 use crate::cluster::render::RENDERED_ANNOTATION;
 use crate::kubernetes::cache::is_ready;
+use crate::kubernetes::diagnosis::pod;
 
 pub(super) fn has_same_hash(one: &Value, other: &Value) -> bool {
     one["metadata"]["annotations"][RENDERED_ANNOTATION]
         == other["metadata"]["annotations"][RENDERED_ANNOTATION]
+}
+
+fn reached(set: &Value) -> i32 {
+    let partition = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64();
+    partition.and_then(|ordinal| i32::try_from(ordinal).ok()).unwrap_or(0)
+}
+
+/// Whether a scale-down has removed the pod at which a roll had halted.
+pub(super) fn is_held(set: &Value) -> bool {
+    set["spec"]["replicas"]
+        .as_i64()
+        .is_some_and(|replicas| replicas > 0 && i64::from(reached(set)) >= replicas)
 }
 
 /// Returns the lowest ordinal that may run `template`: all pods above it have become ready with it.
@@ -24,9 +37,18 @@ pub(super) fn partition(
     let Some(set) = set.filter(|set| set["spec"]["replicas"] != 0) else { return 0 };
     let mut partition = (replicas - 1).max(0);
     if has_same_hash(template, &set["spec"]["template"]) {
-        let reached = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64();
-        partition =
-            partition.min(reached.and_then(|ordinal| i32::try_from(ordinal).ok()).unwrap_or(0));
+        let has_failed = |worker: &Rc<Value>| {
+            let has_crashed =
+                worker["status"]["containerStatuses"][0]["restartCount"].as_i64() > Some(0);
+            has_same_hash(worker, template)
+                && !is_ready(worker)
+                && (has_crashed || pod::failure(worker, &pod::WORKER, 0).is_some())
+        };
+        if replicas > 0 && reached(set) >= replicas && (is_held(set) || pods.iter().any(has_failed))
+        {
+            return replicas;
+        }
+        partition = partition.min(reached(set));
     }
     let is_updated = |ordinal: i32| {
         let name = format!("{}-{ordinal}", set["metadata"]["name"].as_str().unwrap_or_default());
@@ -51,6 +73,21 @@ mod tests {
             "metadata": { "name": format!("etl-{ordinal}"), "annotations": { RENDERED_ANNOTATION: hash } },
             "status": { "conditions": [{ "type": "Ready", "status": ready }] },
         })
+    }
+
+    #[test]
+    fn scaling_down_does_not_give_a_failed_template_to_the_last_worker() {
+        let template = pod(1, "new", "False");
+        let set = |replicas| {
+            let strategy = json!({ "rollingUpdate": { "partition": 1 } });
+            json!({ "spec": { "replicas": replicas, "template": template, "updateStrategy": strategy } })
+        };
+        let mut crashed = template.clone();
+        crashed["status"]["containerStatuses"] = json!([{ "restartCount": 1 }]);
+        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(template.clone())]), 0);
+        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(crashed)]), 1);
+        assert_eq!(partition(&template, 1, Some(&set(1)), &[]), 1);
+        assert_eq!(partition(&pod(0, "corrected", ""), 1, Some(&set(1)), &[]), 0);
     }
 
     #[test]

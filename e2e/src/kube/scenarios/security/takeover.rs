@@ -193,6 +193,8 @@ fn take_over(ctx: &TestContext<'_>, connectors: &[Value], rows: &AtomicUsize) ->
     wait_until_running()?;
 
     ctx.kubectl(&["delete", CONNECT, "etl", "--timeout=200s"])?;
+    let workers = ctx.kubectl(&["get", "pods", "-l", "klamm.io/connect", "-o", "name"])?;
+    ensure!(workers.trim().is_empty(), "{workers} has outlived its User");
     ctx.apply(&manifests)?;
     wait_until_running()?;
     let output = KubectlSession::new(ctx)?.run("kubectl klamm connector offsets orders && kubectl klamm connector restart archive --task 0")?;
