@@ -169,6 +169,7 @@ metadata: {name: etl, namespace: etl, labels: {strimzi.io/cluster: etl}}
 spec:
   bootstrapServers: shop-kafka-bootstrap.kafka.svc:9092
   version: 3.1.0
+  authentication: {type: scram-sha-512, username: connect}
   image: base:1
   build: {output: {image: "built:1"}}
   jvmOptions: {-Xmx: 2g}
@@ -188,8 +189,8 @@ spec:
     topics: a.*|b
     tables: TABLES
     tasks.max: "4"
-    login: ${file:/a:b} ${kube:etl/db:user}
-    source.cluster.bootstrap.servers: shop-kafka-bootstrap.other.svc:9092
+    login: ${file:/a:b} ${kube:etl/db:user} ${kube:lab/db:user}
+    source.cluster.bootstrap.servers: shop-kafka-bootstrap:9092
     target.cluster.bootstrap.servers: shop-kafka-bootstrap.kafka:9092
 ---
 apiVersion: kafka.strimzi.io/v1beta2
@@ -197,6 +198,13 @@ kind: Kafka
 metadata: {name: shop, namespace: kafka}
 spec:
   kafka: {replicas: 1, storage: {type: persistent-claim, size: 1Gi}, listeners: [{name: a, port: 9092, type: internal}]}
+---
+apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaUser
+metadata: {name: connect, namespace: staging, labels: {strimzi.io/cluster: shop}}
+spec:
+  authentication: {type: scram-sha-512}
+  authorization: {type: simple, acls: [{resource: {type: topic, name: "*"}, operations: [All]}]}
 "#;
     let output =
         import(&input.replace("TABLES", &"public.table,".repeat(1000)), &["--name", "new"]);
@@ -205,6 +213,7 @@ spec:
         crds::parse(&output.out, "").into_iter().map(|it| it.unwrap().spec_json()).collect();
     for (path, expected) in [
         ("/0/image", "built:1"),
+        ("/0/acls", "null"),
         ("/0/replicas", "3"),
         ("/0/clusterRef/namespace", "kafka"),
         ("/0/config/config.providers", "file"),
@@ -213,9 +222,9 @@ spec:
         ("/0/secrets/0", "db"),
         ("/1/tasks", "4"),
         ("/1/autoRestart/enabled", "false"),
-        ("/1/config/login", "${file:/a:b} ${secret:db:user}"),
+        ("/1/config/login", "${file:/a:b} ${secret:db:user} ${secret:lab-db:user}"),
         ("/1/config/consumer.override.group.id", "null"),
-        ("/1/config/source.cluster.bootstrap.servers", "shop-kafka-bootstrap.other.svc:9092"),
+        ("/1/config/source.cluster.bootstrap.servers", "shop-kafka-bootstrap:9092"),
         ("/1/config/target.cluster.bootstrap.servers", "${klamm:bootstrap.servers}"),
         ("/2/allowedNamespaces/names/0", "etl"),
     ] {

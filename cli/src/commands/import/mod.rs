@@ -87,7 +87,9 @@ pub(crate) fn run(command: &ImportCommand) -> Result<(), Failure> {
     if !errors.is_empty() {
         Err(Failure::new(format!("these resources were left out:\n{}", errors.join("\n"))))
     } else if documents.is_empty() {
-        Err(Failure::new("the input has no Kafka, KafkaTopic or KafkaUser"))
+        Err(Failure::new(
+            "the input has no Kafka, KafkaTopic, KafkaUser, KafkaConnect, KafkaConnector or KafkaMirrorMaker2",
+        ))
     } else if *strict && omissions > 0 {
         Err(Failure::new(format!("{omissions} fields were not carried over")))
     } else {

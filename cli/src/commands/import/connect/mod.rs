@@ -58,12 +58,21 @@ pub(super) fn cluster_ref(field: &Field<'_>, name: Option<&str>) -> Result<Value
     }
 }
 
-/// Returns the listener with the port in `servers`, if the input has its Kafka.
-fn listener(servers: &Field<'_>, sources: &[Source]) -> Value {
+/// Whether `other` may be in the namespace of the brokers that `workers` connect to.
+fn is_near_brokers(other: &Source, workers: &Source) -> bool {
+    let namespace =
+        host_labels(workers.spec().at("bootstrapServers").value).nth(1).or(workers.namespace());
+    namespace.zip(other.namespace()).is_none_or(|(own, other)| own == other)
+}
+
+/// Returns the listener that the workers connect to, if the input has its Kafka.
+fn listener(workers: &Source, sources: &[Source]) -> Value {
+    let servers = workers.spec().at("bootstrapServers");
     let address = servers.value.as_str().unwrap_or_default().split(',').next().unwrap_or_default();
     let port = address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok());
     let is_named = |it: &&Source| {
         it.strimzi_kind() == Some("Kafka")
+            && is_near_brokers(it, workers)
             && address.starts_with(&format!("{}{BOOTSTRAP_SUFFIX}", it.name()))
     };
     let Some(kafka) = sources.iter().find(is_named) else {
@@ -150,7 +159,7 @@ pub(super) fn workers(
     let replicas = spec.take("replicas");
     let mut converted = json!({
         "clusterRef": cluster_ref(&spec.at("bootstrapServers"), options.name)?,
-        "listener": listener(&spec.at("bootstrapServers"), sources),
+        "listener": listener(source, sources),
         "replicas": if replicas.is_null() { json!(DEFAULT_REPLICAS) } else { replicas },
         "image": image,
         "groupId": setting("groupId", "group.id", "connect-cluster"),
@@ -185,14 +194,22 @@ pub(super) fn connector(
                 .to_owned(),
         );
     }
-    let mut config = connector_settings(source, &mut Translator::new(workers, options.namespace));
-    // The workers may not have the sink any more, but its group has the offsets. A policy may forbid the setting.
-    let policy = workers.and_then(|workers| {
-        workers.spec().at("config").value["connector.client.config.override.policy"].as_str()
-    });
-    if let Some(group) =
-        rights::sink_group(source, &config).filter(|_| policy.is_none_or(|policy| policy == "All"))
-    {
+    let mut translator = Translator::new(workers, options.namespace);
+    // The names of Secrets depend on the earlier connectors, as in the Connect.
+    for earlier in sources.iter().take_while(|other| !std::ptr::eq(*other, source)) {
+        if workers.is_some_and(|workers| earlier.is_part_of("KafkaConnector", workers)) {
+            translator.settings(earlier, |key| {
+                earlier.spec().at("config").value[key]
+                    .as_str()
+                    .is_some_and(|text| text.contains("${"))
+            });
+        }
+    }
+    let mut config = connector_settings(source, &mut translator);
+    // The workers may not have the sink any more, but its group has the offsets. With two names, only they know the group.
+    let has_one_name =
+        spec.at("config.name").value.as_str().is_none_or(|name| name == source.name());
+    if let Some(group) = rights::sink_group(source, &config).filter(|_| has_one_name) {
         config[GROUP_KEY] = json!(group);
     }
     // The fields take precedence over these settings.

@@ -157,7 +157,8 @@ fn add_java_options(spec: &Field<'_>, template: &mut Value) {
     options.sort_by_key(|option| !option.contains("Unlock"));
     for property in jvm.at("javaSystemProperties").children() {
         let option = format!("-D{}={}", text(property.take("name")), text(property.take("value")));
-        options.push(if option.contains(' ') { format!("\"{option}\"") } else { option });
+        let quoted = format!("\"{}\"", option.replace('"', "\"'\"'\""));
+        options.push(if option.contains([' ', '\t', '\n', '"', '\'']) { quoted } else { option });
     }
     if let Value::Array(variables) = &mut template["env"] {
         let has_options = |variable: &mut Value| {

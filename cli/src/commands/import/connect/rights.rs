@@ -17,6 +17,16 @@ const HISTORY_KEYS: [&str; 3] = [
     "offsets.storage.topic",
 ];
 
+/// Settings that show that a connector creates topics, or uses others for its own purposes.
+const OWN_CLIENT_KEYS: [&str; 6] = [
+    "topic.creation.",
+    "signal.kafka.topic",
+    "notification.sink.",
+    "iceberg.tables",
+    "reporter.result.topic",
+    "confluent.topic.replication",
+];
+
 /// Returns the group in which a sink has its offsets. Some sources have the setting `topics` too.
 pub(super) fn sink_group(connector: &Source, config: &Value) -> Option<String> {
     let class = connector.spec().at("class").value.as_str().unwrap_or_default();
@@ -63,9 +73,12 @@ impl Rights {
         let name = login.value["username"]
             .as_str()
             .or(login.value["certificateAndKey"]["secretName"].as_str());
-        let found = sources.iter().find(|source| {
-            source.strimzi_kind() == Some("KafkaUser") && Some(source.name()) == name
+        let mut users = sources.iter().filter(|source| {
+            source.strimzi_kind() == Some("KafkaUser")
+                && Some(source.name()) == name
+                && super::is_near_brokers(source, workers)
         });
+        let found = users.next().filter(|_| users.next().is_none());
         let user = found.and_then(|source| user::convert(source).ok()).unwrap_or_default();
         if !user["acls"].is_null() {
             login.take_all();
@@ -80,6 +93,11 @@ impl Rights {
             return;
         }
         let settings = connector.spec().at("config");
+        let needs_more =
+            |key: &&String| OWN_CLIENT_KEYS.iter().any(|prefix| key.starts_with(prefix));
+        if let Some(key) = config.as_object().and_then(|entries| entries.keys().find(needs_more)) {
+            settings.child(key).note("kept; if the Cluster has ACLs, add the topics, groups and operations for this to the Connect's spec.acls");
+        }
         let Some(group) = sink_group(connector, config) else {
             let mut written = Vec::from_iter(TOPIC_KEYS.iter().flat_map(|key| names(&config[key])));
             written.extend(

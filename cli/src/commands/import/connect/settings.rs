@@ -38,6 +38,8 @@ pub(super) struct Translator<'a> {
     target_namespace: Option<&'a str>,
     /// The class of each provider that is declared or used.
     providers: BTreeMap<String, String>,
+    /// For each name of a Secret, the namespace of the first reference to it.
+    origins: BTreeMap<String, String>,
     /// The Secrets that the converted settings refer to.
     pub(super) secrets: BTreeSet<String>,
 }
@@ -57,7 +59,13 @@ impl<'a> Translator<'a> {
                 }
             }
         }
-        Self { workers, target_namespace, providers, secrets: BTreeSet::new() }
+        Self {
+            workers,
+            target_namespace,
+            providers,
+            origins: BTreeMap::new(),
+            secrets: BTreeSet::new(),
+        }
     }
 
     /// Adds the providers that are kept, under their names: the stored connectors refer to those.
@@ -143,6 +151,14 @@ impl<'a> Translator<'a> {
             Some(SECRET_PROVIDER) => {
                 let (path, key) = target.split_once(':').unwrap_or((target, ""));
                 let (own_namespace, name) = path.rsplit_once('/').unwrap_or(("", path));
+                let origin = if own_namespace.is_empty() { self.workers.and_then(Source::namespace).unwrap_or_default() } else { own_namespace };
+                let first_origin = self.origins.entry(name.to_owned()).or_insert_with(|| origin.to_owned());
+                if first_origin != origin && !first_origin.is_empty() && !origin.is_empty() {
+                    let name = format!("{origin}-{name}");
+                    field.note(format!("two namespaces have a Secret of this name; copy this one into the Connect's as {name}"));
+                    self.secrets.insert(name.clone());
+                    return Some(format!("secret:{name}:{key}"));
+                }
                 if key.is_empty() || key.contains(['*', '?']) {
                     field.note("must name one key of the Secret");
                 } else if !own_namespace.is_empty() && namespace != Some(own_namespace) {
@@ -152,8 +168,13 @@ impl<'a> Translator<'a> {
                 return Some(format!("secret:{name}:{key}"));
             }
             Some(class) if !KUBERNETES_PROVIDERS.contains(&class) => {}
+            Some(_) => {
+                field.note("the workers have no config provider for ConfigMaps; write the value, or ${env:NAME}");
+                // The operator refuses this name. Any other would reach the connector as text.
+                return Some(format!("configmaps:{target}"));
+            }
             None if provider == "env" || TEMPLATE_FUNCTIONS.contains(&provider) => {}
-            _ => field.note("uses a config provider that the workers lack; write ${secret:NAME:KEY} or ${env:NAME} instead"),
+            None => field.note("uses a config provider that the workers lack; write ${secret:NAME:KEY} or ${env:NAME} instead"),
         }
         None
     }
@@ -163,9 +184,10 @@ impl<'a> Translator<'a> {
         let own = self
             .workers
             .map_or(&Value::Null, |workers| workers.spec().at("bootstrapServers").value);
-        let is_same_host = host_labels(own)
-            .zip(host_labels(field.value))
-            .all(|(one, other)| one == other && !one.is_empty());
+        let namespace = self.workers.and_then(Source::namespace);
+        let service =
+            |servers| (host_labels(servers).next(), host_labels(servers).nth(1).or(namespace));
+        let is_same_host = service(own) == service(field.value) && !text.is_empty();
         let is_broker =
             field.value == own || (text.contains(BOOTSTRAP_SUFFIX) && !text.contains('/'));
         if is_same_host && is_broker {
