@@ -88,13 +88,24 @@ pub(super) fn files(
     Ok(files)
 }
 
-/// Returns the password, if one has been generated.
+/// Returns the password, and then any earlier one that a worker may still have.
 pub(crate) async fn read(
     security: &dyn SecurityPlatform,
     connect: &Connect,
-) -> Result<Option<String>, PlatformError> {
+) -> Result<Vec<String>, PlatformError> {
     let secret = OwnedSecret::for_connect(security, connect, secret_name(connect)).await?;
-    Ok(stored_password(&secret))
+    let mut passwords = Vec::from_iter(stored_password(&secret));
+    let settings =
+        OwnedSecret::for_connect(security, connect, super::settings_secret_name(connect)).await?;
+    for (key, file) in settings.stored.iter().flat_map(|secret| &secret.data) {
+        if key.ends_with(PASSWORDS_FILE)
+            && let Some((_, password)) = file.trim_end().split_once('=')
+            && !passwords.iter().any(|known| known == password)
+        {
+            passwords.push(password.to_owned());
+        }
+    }
+    Ok(passwords)
 }
 
 fn stored_password(secret: &OwnedSecret<'_>) -> Option<String> {

@@ -20,7 +20,7 @@ pub(crate) mod survey;
 #[cfg(test)]
 mod tests;
 
-pub use references::{failure_cause, providers};
+pub use references::{TEMPLATE_FUNCTIONS, failure_cause, providers};
 pub use settings::check_setting;
 
 /// The key of the workers' settings in their Secret.

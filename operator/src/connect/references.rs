@@ -29,6 +29,9 @@ const FOREIGN_PROVIDERS: [&str; 11] = [
     "configmap",
 ];
 
+/// Camel's connectors use the syntax of providers for these functions.
+pub const TEMPLATE_FUNCTIONS: [&str; 3] = ["date", "header", "properties"];
+
 /// A part of a setting's value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Part<'a> {
@@ -88,6 +91,17 @@ pub(crate) struct Resolvable<'a> {
 }
 
 impl Resolvable<'_> {
+    /// Like [`Self::unresolved`], if no spec tells a connector's own templates from references.
+    pub(super) fn possibly_unresolved<'c>(&self, config: &'c Data) -> Option<&'c str> {
+        let is_unknown = |name: &str| {
+            name != PROVIDER
+                && !has_provider(self.connect, name)
+                && !TEMPLATE_FUNCTIONS.contains(&name)
+        };
+        let unknown = config.iter().find(|(_, value)| providers(value).any(is_unknown));
+        self.unresolved(config, None).or(unknown.map(|(setting, _)| setting.as_str()))
+    }
+
     /// Returns a setting of a stored configuration that the workers cannot resolve.
     pub(crate) fn unresolved<'c>(
         &self,

@@ -64,8 +64,8 @@ pub struct Rest {
     pub world: World,
     /// The host and port of each worker.
     pub workers: Vec<(String, u16)>,
-    /// Workers without a login ignore it, and pass it on to those that have one.
-    pub password: Option<String>,
+    /// They are tried in turn. Workers without a login ignore them, and pass them on to those that have one.
+    pub passwords: Vec<String>,
 }
 
 pub(super) fn path_segment(text: &str) -> String {
@@ -220,7 +220,6 @@ impl Rest {
         })
     }
 
-    /// Tries each worker until one has accepted the request. A read also moves on if that worker does not respond.
     async fn send(
         &self,
         method: &str,
@@ -228,12 +227,30 @@ impl Rest {
         body: Value,
         timeout: Duration,
     ) -> Result<Value, RestError> {
+        let mut result = self.send_with(self.passwords.first(), method, path, &body, timeout).await;
+        for password in self.passwords.iter().skip(1) {
+            if result == Err(RestError::Unauthorized) {
+                result = self.send_with(Some(password), method, path, &body, timeout).await;
+            }
+        }
+        result
+    }
+
+    /// Tries each worker until one has accepted the request. A read also moves on if that worker does not respond.
+    async fn send_with(
+        &self,
+        password: Option<&String>,
+        method: &str,
+        path: &str,
+        body: &Value,
+        timeout: Duration,
+    ) -> Result<Value, RestError> {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
             .header("host", "localhost")
             .header("content-type", "application/json");
-        if let Some(password) = &self.password {
+        if let Some(password) = password {
             request = request.header("authorization", login::header(password));
         }
         let body = if body.is_null() { String::new() } else { body.to_string() };

@@ -5,16 +5,16 @@
 use crds::connect::ConnectReason;
 use crds::{Connect, Connector, Key, Kind};
 
-use super::references::{Redactor, Resolvable, has_provider};
+use super::references::{Redactor, Resolvable, Salt, has_provider};
 use super::settings::PROVIDER;
 use super::stored::{self, StoredConnectors};
 use super::{
     PROPERTIES_FILE, Problem, platform_problem, providers, settings_secret_name, values_secret_name,
 };
 use crate::kafka::{Admin, AdminError};
-use crate::platform::{Event, Platform, Resources, WorkerLayout};
+use crate::platform::{Event, Platform, Resources, WorkerLayout, Workers};
 use crate::security::SecurityPlatform;
-use crate::security::secret::{Data, OwnedSecret, read_referenced};
+use crate::security::secret::{Data, OwnedSecret};
 
 pub(crate) struct StartGuard<'a> {
     pub(crate) platform: &'a dyn Platform,
@@ -68,12 +68,47 @@ impl StartGuard<'_> {
                 format!("group {id} has other members; hint: {hint}"),
             ));
         }
+        self.pause_stored(layout, true).await
+    }
+
+    /// Creates the Secret for values. If running workers have lost it, their next tasks would lack those values.
+    pub(crate) async fn ensure_values(
+        &self,
+        layout: &WorkerLayout,
+        workers: &Workers,
+    ) -> Result<(), Problem> {
+        let secret =
+            OwnedSecret::for_connect(self.security, self.connect, values_secret_name(self.connect))
+                .await;
+        let mut secret = secret.map_err(platform_problem)?;
+        if secret.stored.is_some() {
+            return Ok(());
+        }
+        if workers.is_started {
+            self.pause_stored(layout, false).await?;
+        }
+        secret
+            .save(&Salt::random().map_err(platform_problem)?, Data::new())
+            .await
+            .map(drop)
+            .map_err(platform_problem)
+    }
+
+    async fn pause_stored(
+        &self,
+        layout: &WorkerLayout,
+        pauses_all_declared: bool,
+    ) -> Result<(), Problem> {
+        let admin = self.admin()?;
         let key = self.key();
         let secret = values_secret_name(self.connect);
         self.security.forget_secret(&key.namespace, &secret);
-        let values = read_referenced(self.security, &key.namespace, &secret)
+        let values = self
+            .security
+            .read_secret(&key.namespace, &secret)
             .await
-            .map_err(platform_problem)?;
+            .map_err(platform_problem)?
+            .unwrap_or_default();
         let resolvable = Resolvable {
             connect: self.connect,
             directory: &layout.secrets_dir,
@@ -83,9 +118,9 @@ impl StartGuard<'_> {
             if connector.is_idle || connector.config.is_none() {
                 continue;
             }
-            if self.declared(&key, &name).is_none() {
+            if !pauses_all_declared || self.declared(&key, &name).is_none() {
                 let Some(setting) =
-                    connector.configs().find_map(|config| resolvable.unresolved(config, None))
+                    connector.configs().find_map(|config| resolvable.possibly_unresolved(config))
                 else {
                     continue;
                 };

@@ -47,7 +47,7 @@ pub(crate) async fn update_secured(
     status: &mut ConnectStatus,
     now: Now,
 ) {
-    let anonymous = Rest { password: None, ..rest.clone() };
+    let anonymous = Rest { passwords: Vec::new(), ..rest.clone() };
     let responses =
         join_all(anonymous.each_worker().map(async |worker| worker.plugins().await.map(drop)))
             .await;

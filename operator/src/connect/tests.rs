@@ -130,6 +130,7 @@ fn references_that_workers_would_pass_on_as_text_are_found() {
         ("${k8s:db:password}", false),
     ] {
         let config = Data::from([("a".to_owned(), value.to_owned())]);
+        assert_eq!(resolvable.possibly_unresolved(&config).is_none(), is_resolved, "{value}");
         assert_eq!(
             resolvable.unresolved(&config, Some(&declared)).is_none(),
             is_resolved,

@@ -72,6 +72,8 @@ struct Query {
     first_ends: FirstEnds,
     denied_topics: BTreeSet<String>,
     producer_id: Option<String>,
+    /// The ID that the workers give to the producers of all sources, any of which may then be the one that waits.
+    shared_producer_id: Option<String>,
     /// Whether other workers have a connector of this name, so that only the address tells their clients apart.
     has_namesake: bool,
 }
@@ -154,6 +156,9 @@ impl Query {
             if self.is_own_producer(&awaited.client_id) && (is_on_worker || !self.has_namesake) {
                 topics.insert(awaited.topic.to_string());
                 is_blocking = true;
+            } else if is_on_worker && self.shared_producer_id.as_deref() == Some(&awaited.client_id)
+            {
+                topics.insert(awaited.topic.to_string());
             }
         }
         Ok(MissingTopics { topics, is_blocking })
@@ -252,6 +257,13 @@ impl Context<'_> {
                 .map(str::to_owned)
                 .collect(),
             producer_id: running.get("producer.override.client.id").cloned(),
+            shared_producer_id: self
+                .connect
+                .spec
+                .config
+                .get("producer.client.id")
+                .filter(|_| type_ == ConnectorType::Source)
+                .cloned(),
             has_namesake,
             first_ends: Rc::clone(&self.memory.reader.first_ends),
         })

@@ -10,17 +10,15 @@ use crds::{Cluster, Connect, ConnectStatus, Key, Kind, Resource};
 use super::kinds::ResourceState;
 use super::status::{emit_events, set_ready, write_status};
 use super::{ReconcileResult, Requeue};
-use crate::connect::references::{Redactor, Salt, Sources};
+use crate::connect::references::{Redactor, Sources};
 use crate::connect::rest::Rest;
 use crate::connect::revisions::{self, Published};
 use crate::connect::start::StartGuard;
-use crate::connect::{
-    Problem, client, dependents, login, platform_problem, settings, survey, values_secret_name,
-};
+use crate::connect::{Problem, client, dependents, login, platform_problem, settings, survey};
 use crate::now::Now;
 use crate::platform::{ConnectPlatform, Platform, PlatformError, Resources, Workers};
 use crate::security::SecurityPlatform;
-use crate::security::secret::{Data, OwnedSecret};
+use crate::security::secret::Data;
 use crate::tenancy::{self, DenialReason};
 
 /// How often the lists are read from workers that have not changed.
@@ -102,12 +100,12 @@ pub(super) async fn reconcile(
     let is_listed = state.listed_at.is_some_and(|at| now.tick < at + LIST_INTERVAL);
     if !workers.ready.is_empty()
         && (!is_listed || status != old)
-        && let Ok(password) = login::read(security, connect).await
+        && let Ok(passwords) = login::read(security, connect).await
     {
         let rest = Rest {
             world: connect_platform.world().clone(),
             workers: workers.ready.clone(),
-            password,
+            passwords,
         };
         survey::update_lists(&rest, connect, resources, &mut status).await;
         survey::update_secured(&rest, connect, &mut status, now).await;
@@ -202,10 +200,12 @@ impl Context<'_> {
         let client = client::settings(self.security, connect, cluster).await?;
         let guard =
             StartGuard { platform, security: self.security, resources: self.resources, connect };
+        let layout = self.platform.worker_layout(connect).map_err(platform_problem)?;
+        guard.ensure_values(&layout, &workers).await?;
         guard.check_removed_providers().await?;
         let published = self.write_secrets(&client, &workers).await.map_err(platform_problem)?;
         if !workers.is_started && connect.spec.replicas > 0 {
-            guard.prepare(&self.platform.worker_layout(connect).map_err(platform_problem)?).await?;
+            guard.prepare(&layout).await?;
         }
         self.platform.run_workers(connect, &published.revision).await.map_err(platform_problem)?;
         if workers.settled_revision.as_ref() == Some(&published.revision.id) {
@@ -319,11 +319,6 @@ impl Context<'_> {
         let config = Sources { security: self.security, connect, client }
             .expand(&connect.spec.config, reveal)
             .await?;
-        let mut values =
-            OwnedSecret::for_connect(self.security, connect, values_secret_name(connect)).await?;
-        if values.stored.is_none() {
-            values.save(&Salt::random()?, Data::new()).await?;
-        }
         revisions::publish(self.platform, self.security, connect, config, client, workers).await
     }
 

@@ -152,8 +152,8 @@ async fn run(
             format!("{key} has no ready worker{cause}; hint: {hint}"),
         ));
     };
-    let password = match login::read(security, connect).await {
-        Ok(password) => password,
+    let passwords = match login::read(security, connect).await {
+        Ok(passwords) => passwords,
         Err(error) => return Some((ConnectorReason::StepFailed, error.to_string())),
     };
     let mut context = Context {
@@ -164,7 +164,7 @@ async fn run(
         cluster,
         connect,
         connector,
-        rest: Rest { world: workers_platform.world().clone(), workers: workers.ready, password },
+        rest: Rest { world: workers_platform.world().clone(), workers: workers.ready, passwords },
         memory,
         status,
         redactor: Redactor::default(),

@@ -96,7 +96,7 @@ pub(crate) fn run(
         let rest = Rest {
             world: session::world(),
             workers: vec![("127.0.0.1".to_owned(), port)],
-            password,
+            passwords: Vec::from_iter(password),
         };
         let name = connector.connector_name();
         let report = rest.report(name).await?.ok_or(RestError::NotFound)?;

@@ -150,9 +150,13 @@ impl LocalPlatform {
             return false;
         };
         let password = secret.and_then(|mut secret| secret.data.remove(login::PASSWORD_KEY));
-        Rest { world: self.world.clone(), workers: vec![("127.0.0.1".to_owned(), port)], password }
-            .is_healthy()
-            .await
+        Rest {
+            world: self.world.clone(),
+            workers: vec![("127.0.0.1".to_owned(), port)],
+            passwords: Vec::from_iter(password),
+        }
+        .is_healthy()
+        .await
     }
 
     async fn observe_worker(&self, connect: &Connect) -> Workers {

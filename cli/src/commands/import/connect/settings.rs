@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use operator::connect::TEMPLATE_FUNCTIONS;
 use serde_json::{Value, json};
 
 use super::super::source::{Field, Source};
@@ -18,8 +19,6 @@ const BUILT_IN: [(&str, &str); 4] = [
     ("strimzidir", "DirectoryConfigProvider"),
     ("strimzisecrets", SECRET_PROVIDER),
 ];
-/// Camel's connectors use the syntax of providers for these functions.
-const TEMPLATE_FUNCTIONS: [&str; 3] = ["date", "header", "properties"];
 /// Where Strimzi puts the credentials for its own brokers.
 const STRIMZI_PATHS: [&str; 4] = [
     "/opt/kafka/connect-certs",
