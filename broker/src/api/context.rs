@@ -14,12 +14,12 @@ use tokio::sync::mpsc;
 use wire::ownership::Actor;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
-use super::cluster::missing_topics::MissingTopics;
 use super::data::produce::EarlyRejections;
 use super::data::producer_watch::ProducerWatch;
 use super::settings::LogLevels;
 use super::share::SessionOwner;
 use super::telemetry::Telemetry;
+use super::topics::missing_topics::MissingTopics;
 use crate::admission::ConnectionWork;
 use crate::controller::ActiveController;
 use crate::controller_client::ProducerIdManager;

@@ -15,7 +15,6 @@ pub(super) mod envelope;
 pub(super) mod fetch_metadata;
 pub(super) mod list_config_resources;
 pub(super) mod metadata;
-pub(super) mod missing_topics;
 pub(super) mod prepare_handover;
 
 pub(super) mod quorum_message;

@@ -16,3 +16,4 @@ pub(super) mod describe_log_dirs;
 pub(super) mod elect_leaders;
 pub(super) mod list_deleted_topics;
 pub(super) mod list_partition_reassignments;
+pub(super) mod missing_topics;

@@ -53,7 +53,7 @@ impl Table {
 pub(in crate::api) struct MissingTopics(Mutex<Table>);
 
 impl MissingTopics {
-    pub(super) fn record(&self, host: IpAddr, client_id: &str, topic: &str, now: Duration) {
+    pub(in crate::api) fn record(&self, host: IpAddr, client_id: &str, topic: &str, now: Duration) {
         if client_id.len() > CLIENT_ID_BYTES_MAX {
             return;
         }
