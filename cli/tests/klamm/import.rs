@@ -189,7 +189,7 @@ spec:
     topics: a.*|b
     tables: TABLES
     tasks.max: "4"
-    login: ${file:/a:b} ${kube:etl/db:user} ${kube:lab/db:user}
+    login: ${file:/a:b} ${kube:lab/db:user} ${kube:etl/db:user}
     source.cluster.bootstrap.servers: shop-kafka-bootstrap:9092
     target.cluster.bootstrap.servers: shop-kafka-bootstrap.kafka:9092
 ---
@@ -222,7 +222,7 @@ spec:
         ("/0/secrets/0", "db"),
         ("/1/tasks", "4"),
         ("/1/autoRestart/enabled", "false"),
-        ("/1/config/login", "${file:/a:b} ${secret:db:user} ${secret:lab-db:user}"),
+        ("/1/config/login", "${file:/a:b} ${secret:lab-db:user} ${secret:db:user}"),
         ("/1/config/consumer.override.group.id", "null"),
         ("/1/config/source.cluster.bootstrap.servers", "shop-kafka-bootstrap:9092"),
         ("/1/config/target.cluster.bootstrap.servers", "${klamm:bootstrap.servers}"),

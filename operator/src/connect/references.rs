@@ -74,12 +74,20 @@ fn references(value: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// Whether the workers have this provider, and the user supplies its values.
 pub(crate) fn has_provider(connect: &Connect, name: &str) -> bool {
+    name == "env"
+        || (lists_provider(connect, name)
+            && connect.spec.config.contains_key(&format!("config.providers.{name}.class")))
+}
+
+/// Workers ignore a listed provider that has no class.
+fn lists_provider(connect: &Connect, name: &str) -> bool {
     let configured = connect.spec.config.get("config.providers");
-    name == "env" || configured.is_some_and(|list| list.split(',').any(|it| it.trim() == name))
+    name != PROVIDER && configured.is_some_and(|list| list.split(',').any(|it| it.trim() == name))
 }
 
 fn lacks_provider(connect: &Connect, name: &str) -> bool {
-    FOREIGN_PROVIDERS.contains(&name) && !has_provider(connect, name)
+    (FOREIGN_PROVIDERS.contains(&name) || lists_provider(connect, name))
+        && !has_provider(connect, name)
 }
 
 /// What the workers can put in the place of a reference. They pass any other reference to the task as text.
@@ -91,6 +99,19 @@ pub(crate) struct Resolvable<'a> {
 }
 
 impl Resolvable<'_> {
+    fn lacks_file(&self, target: &str) -> bool {
+        let (directory, file) = target.rsplit_once(':').unwrap_or_default();
+        directory != self.directory || !self.files.contains_key(file)
+    }
+
+    /// Whether a configuration refers to a value of a Secret that is gone.
+    pub(crate) fn lacks_value(&self, config: &Data) -> bool {
+        config
+            .values()
+            .flat_map(|value| references(value))
+            .any(|(provider, target)| provider == PROVIDER && self.lacks_file(target))
+    }
+
     /// Like [`Self::unresolved`], if no spec tells a connector's own templates from references.
     pub(super) fn possibly_unresolved<'c>(&self, config: &'c Data) -> Option<&'c str> {
         let is_unknown = |name: &str| {
@@ -121,8 +142,7 @@ impl Resolvable<'_> {
         };
         let is_unresolved = |(provider, target): (&str, &str)| {
             if provider == PROVIDER {
-                let (directory, file) = target.rsplit_once(':').unwrap_or_default();
-                return directory != self.directory || !self.files.contains_key(file);
+                return self.lacks_file(target);
             }
             !has_provider(self.connect, provider)
                 && (FOREIGN_PROVIDERS.contains(&provider) || is_abandoned(provider))
@@ -162,7 +182,8 @@ impl Sources<'_> {
                 providers(value).find(|it| *it != "secret" && lacks_provider(self.connect, it))
             {
                 return Err(invalid(&format!(
-                    "the workers have no config provider {name:?}; hint: write ${{secret:NAME:KEY}}"
+                    "the workers have no config provider {name:?}; hint: write ${{secret:NAME:KEY}}, or give the \
+                     Connect that provider and its class"
                 )));
             }
             let mut text = String::new();

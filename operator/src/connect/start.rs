@@ -154,6 +154,11 @@ impl StartGuard<'_> {
             settings.lines().find_map(|line| line.strip_prefix("config.providers="))
         });
         let previous = listed.into_iter().flat_map(|names| names.split(',')).map(str::trim);
+        let previous = previous.filter(|name| {
+            settings.is_some_and(|settings| {
+                settings.contains(&format!("config.providers.{name}.class="))
+            })
+        });
         let removed: Vec<&str> = previous
             .filter(|name| *name != PROVIDER && !has_provider(self.connect, name))
             .collect();
@@ -168,19 +173,27 @@ impl StartGuard<'_> {
                 .map(str::to_owned)
         };
         let key = self.key();
+        let mut moving = Vec::new();
         for (name, connector) in self.stored().await?.0 {
-            let declared =
-                self.declared(&key, &name).and_then(|declared| used_in(&declared.spec.config));
             let may_run = !connector.is_idle && connector.config.is_some();
-            if let Some(provider) =
-                declared.or(connector.configs().find_map(used_in).filter(|_| may_run))
-            {
+            let mut needed = connector.configs().find_map(used_in).filter(|_| may_run);
+            if let Some(declared) = self.declared(&key, &name) {
+                moving.extend(needed.map(|_| name.clone()));
+                needed = used_in(&declared.spec.config);
+            }
+            if let Some(provider) = needed {
                 let message = format!(
                     "spec.config[\"config.providers\"]: connector {name:?} still refers to {provider:?}; hint: keep \
                      the provider until no connector does"
                 );
                 return Err((ConnectReason::InvalidSpec, Redactor::default().apply(&message)));
             }
+        }
+        // The new configuration of these may need the new workers.
+        for name in moving {
+            stored::pause(&self.admin()?, &self.connect.storage_topics().configs, &name)
+                .await
+                .map_err(|error| self.failed(error))?;
         }
         Ok(())
     }

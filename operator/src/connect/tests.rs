@@ -117,7 +117,8 @@ fn every_client_of_a_worker_gets_the_credential() {
 
 #[test]
 fn references_that_workers_would_pass_on_as_text_are_found() {
-    let connect = connect("config: {config.providers: file}");
+    let connect =
+        connect("config: {config.providers: 'file,classless', config.providers.file.class: A}");
     let files = Data::from([("known".to_owned(), String::new())]);
     let resolvable = Resolvable { connect: &connect, directory: "/values", files: &files };
     let spec = serde_json::json!({ "connectRef": { "name": "etl" }, "class": "A", "config": { "a": "${date:now}" } });
@@ -127,6 +128,7 @@ fn references_that_workers_would_pass_on_as_text_are_found() {
         ("${klamm:/values:gone}", false),
         ("${klamm:/moved:known}", false),
         ("${secrets:shop/db:password}", false),
+        ("${classless:a}", false),
         ("${k8s:db:password}", false),
     ] {
         let config = Data::from([("a".to_owned(), value.to_owned())]);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crds::connect::connector::DesiredConnectorState;
 
-use super::plan::{Goal, Observed, Stage, Step};
+use super::plan::{Goal, Observed, Reset, Stage, Step};
 use super::{Context, Problem, applying, config, restart};
 use crate::connect::api::State;
 use crate::connect::dependents;
@@ -61,12 +61,12 @@ impl Context<'_> {
                 };
                 self.memory.change.start(Stage::Validating, request);
             }
-            (Step::Submit, Goal::Configured { config, group, resets_offsets }) => {
+            (Step::Submit, Goal::Configured { config, group, reset }) => {
                 // The Connect adds the group in the status to the workers' User.
                 self.status.group = group;
                 self.await_rights()?;
                 self.memory.change.submitted = Some(config.clone());
-                let state = if resets_offsets {
+                let state = if reset == Reset::Later {
                     DesiredConnectorState::Stopped
                 } else {
                     self.connector.spec.state

@@ -1,8 +1,9 @@
 //! The configuration that is sent to the workers, and their verdict on it. Performs no I/O.
 
-use crds::{Connector, ConnectorStatus};
+use crds::{Connect, Connector, ConnectorStatus};
 use serde_json::Value;
 
+use super::plan::Reset;
 use crate::security::secret::Data;
 
 pub(super) const CLASS_KEY: &str = "connector.class";
@@ -22,7 +23,14 @@ const FIELDS: [(&str, &str); 5] = [
     (EARLIER_RESETS_KEY, "spec.reset"),
 ];
 
-pub(super) fn check(connector: &Connector) -> Result<(), String> {
+pub(super) fn check(connector: &Connector, connect: &Connect) -> Result<(), String> {
+    // The workers check this only when they validate a change.
+    let support = connector.spec.config.get("exactly.once.support");
+    if !connect.spec.exactly_once
+        && support.is_some_and(|support| support.trim().eq_ignore_ascii_case("required"))
+    {
+        return Err("spec.config[\"exactly.once.support\"]: the workers do not provide it; hint: set the Connect's spec.exactlyOnce".to_owned());
+    }
     match FIELDS.iter().find(|(key, _)| connector.spec.config.contains_key(*key)) {
         Some((key, field)) => {
             Err(format!("spec.config[{key:?}]: the operator sets this; hint: use {field}"))
@@ -44,22 +52,22 @@ pub(super) fn last_reset(running: &Data) -> Option<String> {
     Some(running.get(RESET_KEY)?.chars().take(64).collect())
 }
 
-/// Adds the used reset tokens, and returns whether the spec's is new.
+/// Adds the used reset tokens to an otherwise complete configuration.
 pub(super) fn add_tokens(
     config: &mut Data,
     connector: &Connector,
     status: &ConnectorStatus,
     running: Option<&Data>,
-) -> bool {
+) -> Reset {
     let token = connector.spec.reset.as_ref().map(|reset| &reset.token);
     let initial = status.initial_reset.as_ref();
     let Some(running) = running else {
         // Retained offsets can be deleted only once the connector exists. It gets the token after that.
         if token.is_some() && token != initial && token != status.last_reset.as_ref() {
-            return true;
+            return Reset::Later;
         }
         config.extend(token.map(|token| (RESET_KEY.to_owned(), token.clone())));
-        return false;
+        return Reset::No;
     };
     let mut used = Vec::new();
     for key in [RESET_KEY, EARLIER_RESETS_KEY] {
@@ -71,13 +79,18 @@ pub(super) fn add_tokens(
     if let Some(initial) = initial.filter(|initial| !used.contains(&initial.as_str())) {
         used.push(initial);
     }
-    let Some(token) = token.filter(|token| !used.contains(&token.as_str())) else { return false };
+    let Some(token) = token.filter(|token| !used.contains(&token.as_str())) else {
+        return Reset::No;
+    };
+    if config != running {
+        return Reset::Later;
+    }
     config.insert(RESET_KEY.to_owned(), token.clone());
     used.truncate(EARLIER_RESETS_MAX);
     if !used.is_empty() {
         config.insert(EARLIER_RESETS_KEY.to_owned(), used.join(","));
     }
-    true
+    Reset::Now
 }
 
 /// Returns the errors in a validation response, each with its field.

@@ -12,9 +12,10 @@
 
 use std::time::Duration;
 
-use crds::connect::connector::{ConnectorFailure, ConnectorReason};
+use crds::connect::connector::{ConnectorFailure, ConnectorReason, DesiredConnectorState};
 use crds::{Cluster, Connect, Connector, ConnectorStatus, Key, Kind};
 
+use crate::connect::api::State;
 use crate::connect::references::Redactor;
 use crate::connect::rest::{Rest, RestError};
 use crate::now::Now;
@@ -99,7 +100,15 @@ impl<'a> Context<'a> {
         for step in &plan.steps {
             self.apply(*step, &observed).await?;
         }
+        let is_held = state == DesiredConnectorState::Running
+            && matches!(observed.report.connector.state, State::Paused | State::Stopped);
         Ok(match (plan.unfinished, observed.goal) {
+            (Some((reason, message)), _) if is_held && reason != ConnectorReason::Applying => {
+                Outcome::Status((
+                    reason,
+                    format!("the connector does not run until this is resolved: {message}"),
+                ))
+            }
             (Some(problem), _) => Outcome::Status(problem),
             (None, plan::Goal::Removed { retention, .. }) => {
                 self.open_values().await?.store(&[]).await.map_err(platform_problem)?;

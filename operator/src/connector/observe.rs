@@ -9,7 +9,7 @@ use crds::connect::connector::{
 };
 use serde_json::json;
 
-use super::plan::{Goal, Observed, Stage};
+use super::plan::{Goal, Observed, Reset, Stage};
 use super::values::Values;
 use super::{
     Context, Problem, applying, config, group, platform_problem, restart, status, step_failed,
@@ -46,7 +46,21 @@ impl Existing {
     }
 }
 
-/// Tasks with a setting that the connector is to lose.
+fn has_all(task: &Data, config: &Data) -> bool {
+    config.iter().all(|(key, value)| task.get(key) == Some(value))
+}
+
+/// Whether tasks that were created from `old` would differ with `new`. A connector may pass on only some of its settings.
+pub(super) fn is_affected(tasks: &[Data], old: &Data, new: &Data) -> bool {
+    let is_replaced = |(key, value): (&String, &String)| {
+        old.get(key) == Some(value) && new.get(key) != Some(value)
+    };
+    tasks
+        .iter()
+        .any(|task| task.iter().any(is_replaced) || (has_all(task, old) && !has_all(task, new)))
+}
+
+/// Tasks that a change of their connector must replace.
 pub(super) struct OutdatedTasks {
     tasks: Vec<Data>,
     /// The connector's configuration that they were created from, and when it last had that.
@@ -78,11 +92,17 @@ impl<'a> Context<'a> {
         let mut is_remedied = false;
         if let Some(existing) = &existing {
             let resolvable = values.resolvable();
-            // A reference that a running connector has lived with is its own template.
-            let declared =
-                Some(self.connector).filter(|_| report.connector.state != State::Running);
-            has_unresolved_reference = resolvable.unresolved(&existing.config, declared).is_some()
-                || existing.tasks.iter().any(|task| resolvable.unresolved(task, None).is_some());
+            // The Connect keeps the providers of running connectors, so their other references are their own templates.
+            has_unresolved_reference = if report.connector.state == State::Running {
+                existing
+                    .tasks
+                    .iter()
+                    .chain([&existing.config])
+                    .any(|config| resolvable.lacks_value(config))
+            } else {
+                resolvable.unresolved(&existing.config, Some(self.connector)).is_some()
+                    || existing.tasks.iter().any(|task| resolvable.unresolved(task, None).is_some())
+            };
             self.status.last_reset = config::last_reset(&existing.config);
             if self.memory.change.stage != Stage::Submitting {
                 self.status.group.clone_from(&existing.group);
@@ -101,7 +121,16 @@ impl<'a> Context<'a> {
         };
         let exists = existing.is_some();
         let has_same_references = existing.as_ref().is_some_and(Existing::has_same_references);
-        let outdated_for = self.track_outdated_tasks(existing, goal.as_ref().ok());
+        // Anyone may have changed a paused connector, so only tasks that have all its settings are resumed.
+        let is_resumed = report.connector.state == State::Paused
+            && self.connector.spec.state == DesiredConnectorState::Running;
+        let may_be_outdated = is_resumed
+            && existing.as_ref().is_some_and(|existing| {
+                !existing.tasks.iter().all(|task| has_all(task, &existing.config))
+            });
+        let outdated_for = self
+            .track_outdated_tasks(existing, goal.as_ref().ok())
+            .or(may_be_outdated.then_some(Duration::ZERO));
         self.memory.are_tasks_current =
             matches!(goal, Ok(Goal::Reached)) && has_same_references && outdated_for.is_none();
         Ok(Observed {
@@ -131,20 +160,14 @@ impl<'a> Context<'a> {
         if let Some(Goal::Configured { config: desired, .. }) = goal
             && known.as_ref().is_none_or(|known| known.config == config)
         {
-            let is_replaced = |(key, value): (&String, &String)| {
-                config.get(key) == Some(value) && desired.get(key) != Some(value)
-            };
-            if tasks.iter().flatten().any(is_replaced) {
+            if is_affected(&tasks, &config, desired) {
                 self.memory.outdated_tasks =
                     Some(OutdatedTasks { tasks, config, seen_at: self.now.tick });
             }
             return None;
         }
         let known = self.memory.outdated_tasks.insert(known?);
-        let is_replaced = |(key, value): (&String, &String)| {
-            known.config.get(key) == Some(value) && config.get(key) != Some(value)
-        };
-        tasks.iter().flatten().any(is_replaced).then(|| self.now.tick - known.seen_at)
+        is_affected(&tasks, &known.config, &config).then(|| self.now.tick - known.seen_at)
     }
 
     async fn read_existing(&self, report: &Report) -> Result<Option<Existing>, Problem> {
@@ -198,7 +221,7 @@ impl<'a> Context<'a> {
         if let Some(password) = client.get("password") {
             self.redactor.add(password);
         }
-        config::check(self.connector).map_err(invalid)?;
+        config::check(self.connector, self.connect).map_err(invalid)?;
         let conceal = |value: &str| {
             self.redactor.add(value);
             values.add(value)
@@ -219,7 +242,7 @@ impl<'a> Context<'a> {
         group::add_settings(&mut desired, self.connector, self.connect, type_, running)
             .map_err(invalid)?;
         config::add_fields(&mut desired, self.connector, running);
-        let resets_offsets = config::add_tokens(&mut desired, self.connector, self.status, running);
+        let reset = config::add_tokens(&mut desired, self.connector, self.status, running);
         let group = group::in_effect(&desired, self.name(), type_);
         if let Some(group) = &group {
             group::check_unshared(group, self.connector, self.connect, self.resources)
@@ -248,11 +271,11 @@ impl<'a> Context<'a> {
             return Ok(Goal::Reached);
         }
         if matches!(change.stage, Stage::New | Stage::Validated) {
-            self.check_groups(group.as_deref(), existing, resets_offsets).await?;
+            self.check_groups(group.as_deref(), existing, reset).await?;
             self.await_providers(&desired, running)?;
             self.await_delivery(values).await?;
         }
-        Ok(Goal::Configured { config: desired, group, resets_offsets })
+        Ok(Goal::Configured { config: desired, group, reset })
     }
 
     /// Some sources also have the setting `topics`, so only the class tells.
@@ -327,7 +350,7 @@ impl<'a> Context<'a> {
         &self,
         group: Option<&str>,
         existing: Option<&Existing>,
-        resets_offsets: bool,
+        reset: Reset,
     ) -> Result<(), Problem> {
         let current = existing.and_then(|existing| existing.group.as_deref());
         // A sink commits over the offsets of its group.
@@ -336,8 +359,8 @@ impl<'a> Context<'a> {
         {
             return Err(invalid(format!("{refusal}; hint: give the sink its own group")));
         }
-        if resets_offsets
-            && let Some(refusal) = self.refusal(current.or(group), Change::RemoveOffsets).await?
+        if reset != Reset::No
+            && let Some(refusal) = self.refusal(group, Change::RemoveOffsets).await?
         {
             return Err((ConnectorReason::ResetFailed, refusal));
         }

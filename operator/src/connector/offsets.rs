@@ -219,11 +219,16 @@ impl Context<'_> {
         }
     }
 
+    fn uses_own_cluster(&self, type_: ConnectorType) -> bool {
+        let client = if type_ == ConnectorType::Sink { "consumer" } else { "producer" };
+        let servers =
+            self.connector.spec.config.get(&format!("{client}.override.bootstrap.servers"));
+        servers.is_none_or(|servers| servers == "${klamm:bootstrap.servers}")
+    }
+
     fn query(&self, type_: ConnectorType, running: &Data, cause: &str) -> Result<Query, String> {
         // Only the workers can read the offsets of a sink that reads another cluster.
-        let is_local = ["consumer", "producer"]
-            .iter()
-            .all(|client| !running.contains_key(&format!("{client}.override.bootstrap.servers")));
+        let is_local = self.uses_own_cluster(type_);
         let group = group::in_effect(running, self.name(), type_).filter(|_| is_local);
         let cause = if is_local { cause } else { "" };
         if group.as_ref().is_some_and(|group| !self.scope().covers(group)) {
@@ -283,6 +288,8 @@ impl Context<'_> {
             missing.is_blocking &= !missing.topics.is_empty();
             self.memory.reader.missing = missing;
         }
+        // Without a lag, a sink is judged as a source is.
+        let type_ = if self.uses_own_cluster(type_) { type_ } else { ConnectorType::Source };
         let verdict = match reading.offsets {
             Ok(offsets) => {
                 let (progress, verdict) = self.memory.tracker.record(

@@ -6,15 +6,14 @@
 
 use std::time::Duration;
 
-use crds::connect::connector::ConnectorReason;
 use crds::connect::connector::DesiredConnectorState::{self, Paused, Running, Stopped};
 
 use super::{Problem, applying};
 use crate::connect::api::{Report, State};
 use crate::security::secret::Data;
 
-/// How long a connector may take to create its tasks.
-const RECONFIGURATION_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a connector may take to create new tasks, before the old ones are stopped.
+const RECONFIGURATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What the resource asks for.
 #[derive(Clone, Debug)]
@@ -22,7 +21,7 @@ pub(super) enum Goal {
     /// The workers have the declared configuration.
     Reached,
     /// They are to get this one.
-    Configured { config: Data, group: Option<String>, resets_offsets: bool },
+    Configured { config: Data, group: Option<String>, reset: Reset },
     /// The declared configuration cannot be sent now.
     Blocked(Problem),
     Removed {
@@ -31,6 +30,15 @@ pub(super) enum Goal {
         awaits_tasks: bool,
         retention: Option<String>,
     },
+}
+
+/// Whether the spec has a new reset token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reset {
+    No,
+    /// The connector first gets its other settings, which say where its offsets are, and stays stopped.
+    Later,
+    Now,
 }
 
 /// How far the requests for the goal have come.
@@ -121,9 +129,7 @@ pub(super) fn plan(observed: &Observed, desired: DesiredConnectorState) -> Plan 
             plan.remove(observed, *deletes_offsets, *awaits_tasks)
         }
         _ if observed.stage.is_writing() => plan.wait("the workers are applying a change"),
-        Goal::Configured { resets_offsets, .. } => {
-            plan.configure(observed, *resets_offsets, desired)
-        }
+        Goal::Configured { reset, .. } => plan.configure(observed, *reset, desired),
         Goal::Reached if !is_safe => plan.wait("stopping tasks that lack the value of a Secret"),
         Goal::Reached
             if observed.outdated_for.is_some()
@@ -166,18 +172,15 @@ impl Plan {
         self.wait("stopping the connector to delete its offsets");
     }
 
-    fn configure(
-        &mut self,
-        observed: &Observed,
-        resets_offsets: bool,
-        desired: DesiredConnectorState,
-    ) {
-        let keeps_running = desired == Running && observed.report.connector.state != State::Paused;
+    fn configure(&mut self, observed: &Observed, reset: Reset, desired: DesiredConnectorState) {
+        let keeps_running = reset == Reset::No
+            && desired == Running
+            && observed.report.connector.state != State::Paused;
         self.wait("the workers are validating the configuration");
         match observed.stage {
             Stage::New => self.steps.push(Step::Validate),
             // The connector stays stopped until the token is stored, so repeating the deletion loses nothing.
-            Stage::Validated if resets_offsets && observed.exists => self.delete_offsets(observed),
+            Stage::Validated if reset == Reset::Now => self.delete_offsets(observed),
             // A paused connector creates no new tasks, and the old ones would be the first to resume.
             Stage::Validated
                 if observed.exists
@@ -194,15 +197,11 @@ impl Plan {
     }
 
     fn await_new_tasks(&mut self, observed: &Observed) {
-        let cause = "the tasks still have the previous configuration";
-        self.wait(cause);
-        if observed.report.connector.state == State::Paused {
+        self.wait("the tasks still have the previous configuration");
+        if observed.report.connector.state == State::Paused
+            || observed.outdated_for > Some(RECONFIGURATION_TIMEOUT)
+        {
             self.stop(observed);
-        } else if observed.outdated_for > Some(RECONFIGURATION_TIMEOUT) {
-            let message = format!(
-                "{cause}; hint: the worker's log says why the connector creates no new ones"
-            );
-            self.unfinished = Some((ConnectorReason::InvalidConfig, message));
         }
     }
 

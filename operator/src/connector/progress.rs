@@ -110,7 +110,7 @@ impl Tracker {
             Some((_, partition)) if is_sink => {
                 stall(&format!("{partition} has unread records, but"))
             }
-            Some(_) if declared_ms.is_some() => stall("the source has committed"),
+            Some(_) if declared_ms.is_some() => stall("the connector has committed"),
             None if self.has_advanced || progress.lag == Some(0) => {
                 (ConnectorReason::Advancing, String::new())
             }

@@ -7,7 +7,7 @@ use crds::connect::connector::{ConnectorOffset, ConnectorReason};
 use crds::{Connect, Connector, ConnectorStatus};
 use serde_json::{Value, json};
 
-use super::plan::{self, Goal, Observed, Stage, Step};
+use super::plan::{self, Goal, Observed, Reset, Stage, Step};
 use super::progress::Tracker;
 use super::{applying, config, group, restart, status};
 use crate::connect::api::{ConnectorType, Instance, Report, State};
@@ -38,8 +38,8 @@ fn report(connector: State, task: Option<State>) -> Report {
     }
 }
 
-fn configured(resets_offsets: bool) -> Goal {
-    Goal::Configured { config: Data::new(), group: None, resets_offsets }
+fn configured(reset: Reset) -> Goal {
+    Goal::Configured { config: Data::new(), group: None, reset }
 }
 
 fn observed(report: Report, goal: Goal, stage: Stage) -> Observed {
@@ -60,20 +60,27 @@ fn a_reset_validates_stops_deletes_stores_its_token_and_resumes() {
     let running = || report(State::Running, Some(State::Running));
     let stopped = || report(State::Stopped, None);
     for (report, goal, stage, expected) in [
-        (running(), configured(true), Stage::New, Some(Step::Validate)),
-        (running(), configured(true), Stage::Validating, None),
-        (running(), configured(true), Stage::Validated, Some(Step::SetState(Stopped))),
-        (report(State::Stopped, Some(State::Running)), configured(true), Stage::Validated, None),
-        (stopped(), configured(true), Stage::Validated, Some(Step::DeleteOffsets)),
-        (stopped(), configured(true), Stage::OffsetsDeleted, Some(Step::Submit)),
+        (running(), configured(Reset::Now), Stage::New, Some(Step::Validate)),
+        (running(), configured(Reset::Now), Stage::Validating, None),
+        (running(), configured(Reset::Now), Stage::Validated, Some(Step::SetState(Stopped))),
+        (
+            report(State::Stopped, Some(State::Running)),
+            configured(Reset::Now),
+            Stage::Validated,
+            None,
+        ),
+        (stopped(), configured(Reset::Now), Stage::Validated, Some(Step::DeleteOffsets)),
+        (stopped(), configured(Reset::Now), Stage::OffsetsDeleted, Some(Step::Submit)),
         (stopped(), Goal::Reached, Stage::Submitting, None),
         (stopped(), Goal::Reached, Stage::New, Some(Step::SetState(Running))),
         (running(), Goal::Reached, Stage::New, None),
+        (running(), configured(Reset::Later), Stage::Validated, Some(Step::SetState(Stopped))),
+        (stopped(), configured(Reset::Later), Stage::Validated, Some(Step::Submit)),
         // Without a reset, only a paused connector is stopped.
-        (running(), configured(false), Stage::Validated, Some(Step::Submit)),
+        (running(), configured(Reset::No), Stage::Validated, Some(Step::Submit)),
         (
             report(State::Paused, Some(State::Paused)),
-            configured(false),
+            configured(Reset::No),
             Stage::Validated,
             Some(Step::SetState(Stopped)),
         ),
@@ -84,13 +91,19 @@ fn a_reset_validates_stops_deletes_stores_its_token_and_resumes() {
 }
 
 #[test]
-fn tasks_with_the_previous_configuration_are_reported_and_not_resumed() {
+fn tasks_with_the_previous_configuration_are_stopped() {
     let plan = |state| {
         let current = observed(report(state, Some(state)), Goal::Reached, Stage::New);
         plan::plan(&Observed { outdated_for: Some(Duration::MAX), ..current }, Running)
     };
     assert_eq!(plan(State::Paused).steps, [Step::SetState(Stopped)]);
-    assert_eq!(plan(State::Running).unfinished.unwrap().0, ConnectorReason::InvalidConfig);
+    assert_eq!(plan(State::Running).steps, [Step::SetState(Stopped)]);
+    let old: Data = from_json(json!({ "a": "1" }));
+    for new in [json!({}), json!({ "a": "2" }), json!({ "a": "1", "b": "2" })] {
+        let new = from_json(new);
+        assert!(super::observe::is_affected(std::slice::from_ref(&old), &old, &new));
+        assert!(!super::observe::is_affected(&[Data::new()], &old, &new));
+    }
 }
 
 fn all_observations() -> Vec<Observed> {
@@ -116,8 +129,8 @@ fn all_observations() -> Vec<Observed> {
     let goals = [
         Goal::Reached,
         Goal::Blocked(applying("")),
-        configured(false),
-        configured(true),
+        configured(Reset::No),
+        configured(Reset::Now),
         removed(false, false),
         removed(false, true),
         removed(true, false),
@@ -156,7 +169,7 @@ fn no_plan_runs_what_must_rest_or_deletes_what_must_stay() {
                 desired == Running && !observed.has_unresolved_reference && !stage.is_writing();
             let deletes = matches!(
                 goal,
-                Goal::Configured { resets_offsets: true, .. }
+                Goal::Configured { reset: Reset::Now, .. }
                     | Goal::Removed { deletes_offsets: true, .. }
             );
             for step in &plan.steps {
@@ -244,12 +257,19 @@ fn each_token_resets_once_and_the_first_never() {
     let mut running = Data::new();
     let before_creation = connector(json!({ "reset": { "token": "b" } }));
     assert!(
-        config::add_tokens(&mut running, &before_creation, &status, None) && running.is_empty()
+        config::add_tokens(&mut running, &before_creation, &status, None) == Reset::Later
+            && running.is_empty()
+    );
+    let mut moved: Data = from_json(json!({ group::GROUP_KEY: "other" }));
+    assert_eq!(
+        config::add_tokens(&mut moved, &before_creation, &status, Some(&running)),
+        Reset::Later
     );
     let resets = ["a", "b", "a", "c", "b", "c"].map(|token| {
         let mut config = Data::new();
         let declared = connector(json!({ "reset": { "token": token } }));
-        let resets = config::add_tokens(&mut config, &declared, &status, Some(&running));
+        let resets =
+            config::add_tokens(&mut config, &declared, &status, Some(&running)) == Reset::Now;
         assert_eq!(resets, config != running, "only a reset restarts the tasks");
         running = config;
         resets
@@ -373,4 +393,16 @@ fn validation_errors_name_their_fields() {
         config::validation_errors(&response),
         ["spec.config[\"topic\"]: is missing", "spec.tasks: too many"]
     );
+}
+
+#[test]
+fn a_source_that_requires_exactly_once_notices_its_loss() {
+    let source = connector(json!({ "config": { "exactly.once.support": "required" } }));
+    for is_enabled in [true, false] {
+        let workers = json!({ "clusterRef": { "name": "c" }, "exactlyOnce": is_enabled });
+        assert_eq!(
+            config::check(&source, &Connect::new("etl", from_json(workers))).is_ok(),
+            is_enabled
+        );
+    }
 }

@@ -89,6 +89,11 @@ pub(super) async fn reconcile(
         Some(problem) => Err(problem),
         None => ctx.apply(platform, &mut status).await,
     };
+    let applied = match applied {
+        // Stopping depends on nothing else in the spec.
+        Err(problem) if connect.spec.replicas == 0 => ctx.stop(problem).await,
+        applied => applied,
+    };
     let workers = ctx.platform.workers(connect).await.unwrap_or_default();
     status.replicas = workers.count;
     status.ready_replicas = i32::try_from(workers.ready.len()).unwrap_or(i32::MAX);

@@ -56,8 +56,13 @@ impl Kubernetes {
         if !revision.files.is_empty() {
             let template = render::pod_template(&connect, &inputs);
             let pods = self.worker_objects(WatchedKind::Pod, &connect);
-            inputs.partition =
-                Some(roll::partition(&template, connect.spec.replicas, live.as_deref(), &pods));
+            inputs.partition = Some(roll::partition(
+                &template,
+                connect.spec.replicas,
+                live.as_deref(),
+                &pods,
+                self.world.clock.wall_ms(),
+            ));
         }
         render::objects(&connect, &inputs)
     }

@@ -260,3 +260,42 @@ pub(super) fn pod_template(connect: &Connect, inputs: &Inputs<'_>) -> Value {
     }
     pod
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stateful_set(files: &[&str]) -> Value {
+        let template =
+            json!({ "env": [{ "name": "JAVA_TOOL_OPTIONS", "value": "-XX:TieredStopAtLevel=1" }] });
+        let connect = json!({
+            "metadata": { "name": "etl", "namespace": "upg", "uid": "bc41cc59-08bb-43dd-88ac-ded944eec18b" },
+            "spec": { "clusterRef": { "name": "c" }, "replicas": 2, "template": template },
+        });
+        let files = files.iter().map(|file| (*file).to_owned()).collect();
+        let inputs = Inputs {
+            image: "apache/kafka:4.3.1",
+            revision: &WorkerRevision { id: "2ac45505fca8b4ae".to_owned(), files },
+            partition: None,
+            operator_namespace: "klamm-system",
+            is_openshift: false,
+        };
+        objects(&serde_json::from_value(connect).unwrap(), &inputs).pop().unwrap()
+    }
+
+    /// An operator without revisions wrote this hash. Any other would restart its workers at an upgrade.
+    #[test]
+    fn workers_from_before_revisions_are_rendered_unchanged() {
+        assert_eq!(
+            stateful_set(&[])["metadata"]["annotations"][render::RENDERED_ANNOTATION],
+            "944ab672c75db472"
+        );
+    }
+
+    #[test]
+    fn workers_run_as_a_user_with_a_name() {
+        let pod = &stateful_set(&[USERS_FILE])["spec"]["template"]["spec"];
+        assert_eq!(pod["securityContext"]["runAsUser"], 1000);
+        assert!(pod["containers"][0]["volumeMounts"].to_string().contains("/etc/passwd"));
+    }
+}

@@ -10,6 +10,9 @@ use crate::cluster::render::RENDERED_ANNOTATION;
 use crate::kubernetes::cache::is_ready;
 use crate::kubernetes::diagnosis::pod;
 
+/// A new worker that takes longer to become ready counts as failed.
+const START_TIMEOUT_MS: i64 = 120_000;
+
 pub(super) fn has_same_hash(one: &Value, other: &Value) -> bool {
     one["metadata"]["annotations"][RENDERED_ANNOTATION]
         == other["metadata"]["annotations"][RENDERED_ANNOTATION]
@@ -33,16 +36,23 @@ pub(super) fn partition(
     replicas: i32,
     set: Option<&Value>,
     pods: &[Rc<Value>],
+    now_ms: i64,
 ) -> i32 {
     let Some(set) = set.filter(|set| set["spec"]["replicas"] != 0) else { return 0 };
     let mut partition = (replicas - 1).max(0);
     if has_same_hash(template, &set["spec"]["template"]) {
         let has_failed = |worker: &Rc<Value>| {
+            let created_ms = worker["metadata"]["creationTimestamp"]
+                .as_str()
+                .and_then(crate::now::parse_rfc3339);
+            let is_overdue = created_ms.is_some_and(|ms| now_ms - ms > START_TIMEOUT_MS);
             let has_crashed =
                 worker["status"]["containerStatuses"][0]["restartCount"].as_i64() > Some(0);
             has_same_hash(worker, template)
                 && !is_ready(worker)
-                && (has_crashed || pod::failure(worker, &pod::WORKER, 0).is_some())
+                && (has_crashed
+                    || is_overdue
+                    || pod::failure(worker, &pod::WORKER, now_ms).is_some())
         };
         if replicas > 0 && reached(set) >= replicas && (is_held(set) || pods.iter().any(has_failed))
         {
@@ -84,10 +94,10 @@ mod tests {
         };
         let mut crashed = template.clone();
         crashed["status"]["containerStatuses"] = json!([{ "restartCount": 1 }]);
-        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(template.clone())]), 0);
-        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(crashed)]), 1);
-        assert_eq!(partition(&template, 1, Some(&set(1)), &[]), 1);
-        assert_eq!(partition(&pod(0, "corrected", ""), 1, Some(&set(1)), &[]), 0);
+        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(template.clone())], 0), 0);
+        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(crashed)], 0), 1);
+        assert_eq!(partition(&template, 1, Some(&set(1)), &[], 0), 1);
+        assert_eq!(partition(&pod(0, "corrected", ""), 1, Some(&set(1)), &[], 0), 0);
     }
 
     #[test]
@@ -108,7 +118,11 @@ mod tests {
                 .zip(pods)
                 .map(|(ordinal, (hash, ready))| Rc::new(pod(ordinal, hash, ready)))
                 .collect();
-            assert_eq!(partition(&pod(0, "new", ""), 3, Some(&set), &live), expected, "{pods:?}");
+            assert_eq!(
+                partition(&pod(0, "new", ""), 3, Some(&set), &live, 0),
+                expected,
+                "{pods:?}"
+            );
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct Translator<'a> {
     target_namespace: Option<&'a str>,
     /// The class of each provider that is declared or used.
     providers: BTreeMap<String, String>,
-    /// For each name of a Secret, the namespace of the first reference to it.
+    /// For each name of a Secret, the namespace that keeps it: the workers', or else that of the first reference.
     origins: BTreeMap<String, String>,
     /// The Secrets that the converted settings refer to.
     pub(super) secrets: BTreeSet<String>,
@@ -151,10 +151,10 @@ impl<'a> Translator<'a> {
                 let (path, key) = target.split_once(':').unwrap_or((target, ""));
                 let (own_namespace, name) = path.rsplit_once('/').unwrap_or(("", path));
                 let origin = if own_namespace.is_empty() { self.workers.and_then(Source::namespace).unwrap_or_default() } else { own_namespace };
-                let first_origin = self.origins.entry(name.to_owned()).or_insert_with(|| origin.to_owned());
+                let first_origin = self.origins.entry(name.to_owned()).or_insert_with(|| self.workers.and_then(Source::namespace).unwrap_or(origin).to_owned());
                 if first_origin != origin && !first_origin.is_empty() && !origin.is_empty() {
                     let name = format!("{origin}-{name}");
-                    field.note(format!("two namespaces have a Secret of this name; copy this one into the Connect's as {name}"));
+                    field.note(format!("its Secret is in another namespace; copy it into the Connect's as {name}"));
                     self.secrets.insert(name.clone());
                     return Some(format!("secret:{name}:{key}"));
                 }
