@@ -164,12 +164,18 @@ fn a_stall_is_named_and_delays_nothing_else() -> Result<()> {
             json!({ "topic": "shop.refunds", "file": "lines" }),
         ),
         workers,
+        connector("denied", SINK, json!({ "topics": "billing", "file": "denied" })),
     ];
+    all[4]["spec"]["autoRestart"] = json!({ "maxRestarts": 1 });
     all[1]["spec"]["autoRestart"] = json!({ "maxRestarts": 1 });
     up.declare(&all)?;
     up.wait_for("connectors", "refunds", "TopicNotFound", "topic shop.refunds does not exist")?;
     up.wait_for("connectors", "failing", "TaskFailed", "no further restart")?;
     up.wait_for("connectors", "archive", "Running", "")?;
+
+    // Rights for something else do not lift the limit.
+    up.wait_for("connectors", "denied", "TaskFailed", "no further restart")?;
+    all[3]["spec"]["producer"]["topics"] = json!(["shop.*", "shop.notes"]);
 
     // The validation reads from a pipe that nobody writes to.
     cache::run(Command::new("mkfifo").arg(up.path("pipe")))?;
@@ -192,6 +198,7 @@ fn a_stall_is_named_and_delays_nothing_else() -> Result<()> {
     up.run("connector restart failing --task 0")?;
     up.wait_for_file("later/out", "row\n")?;
     ensure!(up.status("connectors", "failing")?["restarts"] == 1);
+    ensure!(up.status("connectors", "denied")?["restarts"] == 1);
     Ok(())
 }
 
@@ -247,7 +254,28 @@ fn no_task_runs_with_missing_or_outdated_values() -> Result<()> {
     up.declare(&[workers.clone(), sink.clone()])?;
     up.wait_for_file("last", "Struct{second=four}\n")?;
 
+    // And a change while the worker keeps crashing.
+    let mut broken = workers.clone();
+    broken["spec"]["config"]["offset.flush.interval.ms"] = json!("soon");
+    up.declare(&[broken.clone(), sink.clone()])?;
+    up.wait_for("connectors", "archive", "ConnectNotReady", "")?;
+    sink["spec"]["config"]["transforms.tag.field"] = json!("third");
+    up.declare(&[broken, sink.clone()])?;
+    up.wait_for("connects", "etl", "WorkerFailed", "")?;
+    up.produce("five")?;
+    up.declare(&[workers.clone(), sink.clone()])?;
+    up.wait_for_file("last", "Struct{second=four}\nStruct{third=five}\n")?;
+
     workers["spec"]["config"]["config.providers"] = json!("env");
-    up.declare(&[workers, sink])?;
-    up.wait_for("connects", "etl", "InvalidSpec", "still refers to").map(drop)
+    up.declare(&[workers.clone(), sink.clone()])?;
+    up.wait_for("connects", "etl", "InvalidSpec", "still refers to")?;
+
+    // A re-created Connect has the connectors of its predecessor, even before its first worker.
+    up.run("delete -f workers.yaml --timeout 90s")?;
+    workers["spec"]["replicas"] = json!(0);
+    up.declare(&[workers, sink.clone()])?;
+    up.wait_for("connects", "etl", "Stopped", "")?;
+    write(&up.path("sink.yaml"), &manifest(&[sink]))?;
+    ensure!(up.run("delete -f sink.yaml --timeout 3s").is_err(), "the connector is still stored");
+    up.wait_for("connectors", "archive", "ConnectNotReady", "needs a worker").map(drop)
 }

@@ -23,6 +23,9 @@ const RECENT_REVISIONS: usize = 3;
 pub(super) struct State {
     salt: Salt,
     exactly_once: ExactlyOnce,
+    /// The last value of `exactly_once` other than `Preparing`.
+    #[serde(default)]
+    exactly_once_origin: Option<ExactlyOnce>,
     /// The digest of the latest settings.
     revision: String,
     /// The revisions that have their own keys, starting with the last one that all workers ran.
@@ -100,18 +103,22 @@ pub(crate) async fn publish(
         None => State {
             salt: Salt::random()?,
             exactly_once: target,
+            exactly_once_origin: None,
             revision: String::new(),
             kept: Vec::new(),
             is_migrated: true,
         },
     };
+    if state.exactly_once != ExactlyOnce::Preparing {
+        state.exactly_once_origin = Some(state.exactly_once);
+    }
     // With one worker or none, two values never meet.
     state.exactly_once = if workers.count <= 1 && connect.spec.replicas <= 1 {
         target
     } else {
         let is_settled =
             workers.count == 0 || workers.settled_revision.as_ref() == Some(&state.revision);
-        state.exactly_once.step(target, is_settled)
+        state.exactly_once.step(target, state.exactly_once_origin, is_settled)
     };
     let is_final = state.exactly_once == target;
 

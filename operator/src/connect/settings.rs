@@ -46,12 +46,12 @@ impl ExactlyOnce {
     }
 
     /// Returns the next value on the way to `target`. Workers with the first and the last value must
-    /// not run together, so each step waits until all workers have the previous one.
-    pub(crate) fn step(self, target: Self, is_settled: bool) -> Self {
+    /// not run together, so `Preparing` lasts until all workers have it, unless the change is reverted to its `origin`.
+    pub(crate) fn step(self, target: Self, origin: Option<Self>, is_settled: bool) -> Self {
         match self {
-            _ if self == target || !is_settled => self,
-            Self::Preparing => target,
-            Self::Disabled | Self::Enabled => Self::Preparing,
+            _ if self == target => self,
+            Self::Preparing if is_settled || origin == Some(target) => target,
+            _ => Self::Preparing,
         }
     }
 

@@ -71,6 +71,21 @@ impl StartGuard<'_> {
         self.pause_stored(layout, true).await
     }
 
+    /// Keeps workers that return from running a connector whose Connector has changed in their absence.
+    pub(crate) async fn hold(&self, name: &str) -> Result<(), Problem> {
+        let stored = self.stored().await?;
+        if stored
+            .0
+            .get(name)
+            .is_none_or(|connector| connector.is_idle || connector.config.is_none())
+        {
+            return Ok(());
+        }
+        stored::pause(&self.admin()?, &self.connect.storage_topics().configs, name)
+            .await
+            .map_err(|error| self.failed(error))
+    }
+
     /// Creates the Secret for values. If running workers have lost it, their next tasks would lack those values.
     pub(crate) async fn ensure_values(
         &self,

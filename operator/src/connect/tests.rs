@@ -68,11 +68,14 @@ fn the_cause_is_the_innermost_exception_with_a_message() {
 #[test]
 fn exactly_once_passes_through_preparing_and_waits_for_each_roll() {
     use ExactlyOnce::{Disabled, Enabled, Preparing};
-    assert_eq!(Disabled.step(Enabled, true), Preparing);
-    assert_eq!(Preparing.step(Enabled, false), Preparing);
-    assert_eq!(Preparing.step(Enabled, true), Enabled);
-    assert_eq!(Enabled.step(Disabled, true), Preparing);
-    assert_eq!(Enabled.step(Enabled, true), Enabled);
+    assert_eq!(Disabled.step(Enabled, None, true), Preparing);
+    assert_eq!(Preparing.step(Enabled, Some(Disabled), false), Preparing);
+    assert_eq!(Preparing.step(Enabled, Some(Disabled), true), Enabled);
+    assert_eq!(Enabled.step(Enabled, None, true), Enabled);
+    // A step that never settles can be reverted.
+    assert_eq!(Preparing.step(Disabled, Some(Disabled), false), Disabled);
+    assert_eq!(Enabled.step(Disabled, Some(Enabled), false), Preparing);
+    assert_eq!(Preparing.step(Disabled, Some(Enabled), false), Preparing);
 }
 
 #[test]

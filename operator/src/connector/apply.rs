@@ -12,12 +12,15 @@ use crate::connect::rest::{RestError, RestartScope};
 
 /// How long a change of state is given to take effect. Each request to stop makes the workers rebalance.
 const TRANSITION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout doubles up to this while a failed connector does not follow.
+const TRANSITION_TIMEOUT_MAX: Duration = Duration::from_secs(1800);
 
 /// A change of state that the workers have accepted.
 pub(super) struct Transition {
     from: State,
     to: DesiredConnectorState,
     sent_at: Duration,
+    timeout: Duration,
 }
 
 impl Context<'_> {
@@ -29,7 +32,7 @@ impl Context<'_> {
                 if state == DesiredConnectorState::Running {
                     self.await_rights()?;
                 }
-                self.set_state(state, observed.report.connector.state).await?
+                self.set_state(state, observed.report.connector.state).await?;
             }
             (Step::RestartFailed, _) => {
                 let result = rest.restart(&name, RestartScope::Failed).await;
@@ -106,12 +109,18 @@ impl Context<'_> {
         to: DesiredConnectorState,
         from: State,
     ) -> Result<(), Problem> {
+        let mut timeout = TRANSITION_TIMEOUT;
         if let Some(last) = &self.memory.last_transition
             && last.from == from
             && last.to == to
-            && self.now.tick < last.sent_at + TRANSITION_TIMEOUT
         {
-            return Ok(());
+            let due_at = last.sent_at + last.timeout;
+            if self.now.tick < due_at {
+                return Ok(());
+            }
+            if from == State::Failed && self.now.tick < due_at + last.timeout {
+                timeout = TRANSITION_TIMEOUT_MAX.min(last.timeout * 2);
+            }
         }
         match self.rest.set_state(self.name(), to).await {
             // A connector's state can outlive its configuration.
@@ -125,7 +134,8 @@ impl Context<'_> {
                 .await
                 .map_err(|error| self.problem(error))?;
         }
-        self.memory.last_transition = Some(Transition { from, to, sent_at: self.now.tick });
+        self.memory.last_transition =
+            Some(Transition { from, to, sent_at: self.now.tick, timeout });
         Ok(())
     }
 }

@@ -45,6 +45,8 @@ pub(crate) type Problem = (ConnectorReason, String);
 /// What is remembered between reconciles. Losing it only repeats a request.
 #[derive(Default)]
 pub(crate) struct Memory {
+    /// The last spec that the workers have applied or rejected, or for which the connector was paused without them.
+    pub(crate) handled: Option<SpecVersion>,
     change: change::Change,
     /// A copy of the status field, so that a failed write of the status cannot end a backoff.
     failure: Option<ConnectorFailure>,
@@ -58,6 +60,13 @@ pub(crate) struct Memory {
     are_tasks_current: bool,
     reader: offsets::Reader,
     tracker: progress::Tracker,
+}
+
+/// Identifies what a Connector asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SpecVersion {
+    pub(crate) generation: Option<i64>,
+    pub(crate) is_deleted: bool,
 }
 
 /// The result of a reconcile.
@@ -113,6 +122,14 @@ impl<'a> Context<'a> {
             (None, plan::Goal::Removed { retention, .. }) => {
                 self.open_values().await?.store(&[]).await.map_err(platform_problem)?;
                 Outcome::Deleted { retention }
+            }
+            (None, _)
+                if state != DesiredConnectorState::Running
+                    && observed.report.connector.state == State::Failed =>
+            {
+                let cause = status::failure(&observed.report, &self.redactor).unwrap_or_default();
+                let hint = "the worker's log has the stack trace; remove the cause, or delete the Connector";
+                Outcome::Status((ConnectorReason::TaskFailed, format!("{cause}; hint: {hint}")))
             }
             (None, _) => {
                 let missing = &self.memory.reader.missing;

@@ -89,7 +89,6 @@ impl<'a> Context<'a> {
         let report = report.unwrap_or_default();
         let existing = self.read_existing(&report).await?;
         let mut has_unresolved_reference = false;
-        let mut is_remedied = false;
         if let Some(existing) = &existing {
             let resolvable = values.resolvable();
             // The Connect keeps the providers of running connectors, so their other references are their own templates.
@@ -107,11 +106,9 @@ impl<'a> Context<'a> {
             if self.memory.change.stage != Stage::Submitting {
                 self.status.group.clone_from(&existing.group);
             }
-            let missing_before = self.memory.reader.missing.topics.len();
             self.observe_progress(&report, &existing.config);
-            is_remedied = self.memory.reader.missing.topics.len() < missing_before;
         }
-        self.observe_failure(&report, is_remedied);
+        let is_restart_due = self.observe_failure(&report);
         let goal = match (&self.connector.metadata.deletion_timestamp, declared) {
             (Some(time), _) => self.removal(existing.as_ref(), time.0.as_millisecond()).await,
             (None, Ok(declared)) => {
@@ -141,11 +138,7 @@ impl<'a> Context<'a> {
             goal: goal.unwrap_or_else(Goal::Blocked),
             stage: self.memory.change.stage,
             rejection: self.memory.change.rejection.clone(),
-            is_restart_due: self
-                .status
-                .failure
-                .as_ref()
-                .is_some_and(|failure| restart::is_due(failure, self.now)),
+            is_restart_due,
         })
     }
 
@@ -193,15 +186,17 @@ impl<'a> Context<'a> {
         self.status.failure = failure;
     }
 
-    fn observe_failure(&mut self, report: &Report, is_remedied: bool) {
+    /// Returns whether a restart is due.
+    fn observe_failure(&mut self, report: &Report) -> bool {
         let spec = &self.connector.spec;
         let mut previous = self.memory.failure.take().or(self.status.failure.take());
         let user_generation = dependents::applied_user(self.connect, self.resources);
         let before = std::mem::replace(&mut self.memory.user_generation, user_generation);
         let has_new_rights = before.is_some() && before != user_generation;
-        // A backoff ends early only if the operator has seen its cause go away.
+        // The count starts over only if the operator has seen the cause go away.
+        let created = std::mem::take(&mut self.memory.reader.created_topics);
         previous.take_if(|failure| {
-            status::is_denial(&failure.cause) && (is_remedied || has_new_rights)
+            status::denied_topics(&failure.cause).any(|topic| created.contains(topic))
         });
         let cause = status::failure(report, &self.redactor);
         let failure = restart::track(
@@ -212,6 +207,12 @@ impl<'a> Context<'a> {
             self.now,
         );
         self.set_failure(failure.filter(|_| spec.state == DesiredConnectorState::Running));
+        self.status.failure.as_ref().is_some_and(|failure| {
+            // The new rights may be for another connector, so this attempt counts as any other does.
+            let may_be_allowed = has_new_rights && status::is_denial(&failure.cause);
+            restart::is_due(failure, self.now)
+                || (may_be_allowed && failure.next_restart_at.is_some())
+        })
     }
 
     /// Returns `spec.config` with the names of files in the place of confidential values.

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 
 use super::{Context, Problem, group, status};
 use crate::background::Background;
-use crate::connect::api::{ConnectorType, Report};
+use crate::connect::api::{ConnectorType, Report, State};
 use crate::connect::rest::Rest;
 use crate::consumer_group::positions;
 use crate::kafka::{Admin, AdminError, Partition};
@@ -29,6 +29,8 @@ pub(super) struct MissingTopics {
     pub(super) topics: BTreeSet<String>,
     /// Whether a task can do nothing without them. A sink goes on with its other topics.
     pub(super) is_blocking: bool,
+    /// The topics that were looked for, and found.
+    existing: BTreeSet<String>,
 }
 
 impl MissingTopics {
@@ -57,6 +59,8 @@ pub(super) struct Reader {
     task: Option<Background<Reading>>,
     started_at: Option<Duration>,
     pub(super) missing: MissingTopics,
+    /// Topics that were missing, and that the last reading has found.
+    pub(super) created_topics: BTreeSet<String>,
 }
 
 /// What one reading needs.
@@ -141,9 +145,10 @@ impl Query {
 
     async fn missing_topics(&self) -> Result<MissingTopics, AdminError> {
         let mut topics = &self.topics | &self.denied_topics;
+        let mut existing = BTreeSet::new();
         if !topics.is_empty() {
-            let existing = Admin::describe_topics(&self.admin, topics.clone()).await?;
-            topics.retain(|topic| !existing.contains_key(topic));
+            existing.extend(Admin::describe_topics(&self.admin, topics.clone()).await?.into_keys());
+            topics.retain(|topic| !existing.contains(topic));
         }
         let mut is_blocking = !self.topics.is_empty() && self.topics.is_subset(&topics);
         let brokers = Admin::describe_cluster(&self.admin).await?.brokers;
@@ -161,7 +166,7 @@ impl Query {
                 topics.insert(awaited.topic.to_string());
             }
         }
-        Ok(MissingTopics { topics, is_blocking })
+        Ok(MissingTopics { topics, is_blocking, existing })
     }
 
     fn is_own_producer(&self, client_id: &str) -> bool {
@@ -189,10 +194,14 @@ impl Context<'_> {
         if self.status.running_tasks == 0 {
             self.memory.reader.first_ends.borrow_mut().clear();
         }
-        let cause = status::failure(report, &self.redactor).unwrap_or_default();
+        if report.type_ == ConnectorType::Unknown && report.connector.state == State::Failed {
+            let verdict = self.unreadable("the workers cannot load the connector");
+            self.set_progressing(verdict);
+        }
+        let cause = status::failure(report, &self.redactor);
         let reader = &self.memory.reader;
         let mut interval = INTERVAL_MIN;
-        if !reader.missing.is_blocking && !status::is_denial(&cause) {
+        if !reader.missing.is_blocking && !cause.as_deref().is_some_and(status::is_denial) {
             interval = interval.max(self.platform.limits().lag_update_interval);
         }
         if report.type_ == ConnectorType::Unknown
@@ -202,6 +211,9 @@ impl Context<'_> {
             return;
         }
         self.memory.reader.started_at = Some(self.now.tick);
+        // A restarted task reports no cause until it reaches the same topic again.
+        let last_cause = self.status.failure.as_ref().map(|failure| failure.cause.clone());
+        let cause = cause.or(last_cause).unwrap_or_default();
         match self.query(report.type_, running, &cause) {
             Ok(query) => self.memory.reader.task = Some(Background::start(query.read())),
             Err(cause) => {
@@ -286,7 +298,9 @@ impl Context<'_> {
         if let Ok(mut missing) = reading.missing {
             missing.topics.retain(|topic| self.may_read(topic));
             missing.is_blocking &= !missing.topics.is_empty();
-            self.memory.reader.missing = missing;
+            let reader = &mut self.memory.reader;
+            reader.created_topics = &reader.missing.topics & &missing.existing;
+            reader.missing = missing;
         }
         // Without a lag, a sink is judged as a source is.
         let type_ = if self.uses_own_cluster(type_) { type_ } else { ConnectorType::Source };

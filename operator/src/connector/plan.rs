@@ -126,7 +126,7 @@ pub(super) fn plan(observed: &Observed, desired: DesiredConnectorState) -> Plan 
             return plan;
         }
         Goal::Removed { deletes_offsets, awaits_tasks, .. } => {
-            plan.remove(observed, *deletes_offsets, *awaits_tasks)
+            plan.remove(observed, *deletes_offsets, *awaits_tasks);
         }
         _ if observed.stage.is_writing() => plan.wait("the workers are applying a change"),
         Goal::Configured { reset, .. } => plan.configure(observed, *reset, desired),
@@ -135,12 +135,12 @@ pub(super) fn plan(observed: &Observed, desired: DesiredConnectorState) -> Plan 
             if observed.outdated_for.is_some()
                 && observed.report.connector.state != State::Failed =>
         {
-            plan.await_new_tasks(observed)
+            plan.await_new_tasks(observed);
         }
         // Only the declared configuration is resumed: the previous one may be why the connector was stopped.
         Goal::Reached => match (observed.report.connector.state, desired) {
             (State::Stopped, Running | Paused) | (State::Paused, Running) => {
-                plan.steps.push(Step::SetState(desired))
+                plan.steps.push(Step::SetState(desired));
             }
             _ => {}
         },

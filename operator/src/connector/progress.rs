@@ -78,7 +78,7 @@ impl Tracker {
                 expected.extend(behind.map(|entry| (entry.partition, entry.offset)));
             }
             DesiredConnectorState::Running => {
-                drop(expected.insert(String::new(), Some(digest(&offsets))))
+                expected.insert(String::new(), Some(digest(&offsets)));
             }
             DesiredConnectorState::Paused | DesiredConnectorState::Stopped => {}
         }
@@ -108,7 +108,7 @@ impl Tracker {
                 (ConnectorReason::NoProgress, format!("the sink reads no partition; hint: {hint}"))
             }
             Some((_, partition)) if is_sink => {
-                stall(&format!("{partition} has unread records, but"))
+                stall(&format!("{partition} has unread or aborted records, but"))
             }
             Some(_) if declared_ms.is_some() => stall("the connector has committed"),
             None if self.has_advanced || progress.lag == Some(0) => {

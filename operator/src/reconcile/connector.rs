@@ -12,7 +12,8 @@ use super::{ReconcileResult, Requeue};
 use crate::connect::login;
 use crate::connect::references::Redactor;
 use crate::connect::rest::Rest;
-use crate::connector::{Context, Memory, Outcome, Problem};
+use crate::connect::start::StartGuard;
+use crate::connector::{Context, Memory, Outcome, Problem, SpecVersion};
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 
@@ -128,16 +129,28 @@ async fn run(
             format!("connector {:?} belongs to {holder}; hint: {hint}", connector.connector_name());
         return (!is_deleted).then_some((ConnectorReason::Conflict, message));
     }
+    let version = SpecVersion { generation: connector.metadata.generation, is_deleted };
     let workers = workers_platform.workers(connect).await.unwrap_or_default();
     let cluster_key = cluster_key(&connect.spec.cluster_ref, &connect.metadata);
     let cluster = resources.cluster(&cluster_key);
     let Some(cluster) = cluster.filter(|_| !workers.ready.is_empty()) else {
-        // Without a Cluster there are no configurations, and workers that never ran have none.
-        let has_run = connect.status.as_ref().is_some_and(|it| !it.plugins.is_empty());
+        // Without a Cluster there are no configurations, and workers that never ran have none of this resource's.
+        // A re-created Connect has those of its predecessor.
+        let has_run = status.type_.is_some()
+            || connect.status.as_ref().is_some_and(|it| !it.plugins.is_empty());
         if is_deleted
             && (cluster.is_none() || !has_run || connect.metadata.deletion_timestamp.is_some())
         {
             return None;
+        }
+        if workers.is_started && status.type_.is_some() && memory.handled != Some(version) {
+            let guard = StartGuard { platform, security, resources, connect };
+            match guard.hold(connector.connector_name()).await {
+                Ok(()) => memory.handled = Some(version),
+                Err((_, error)) => {
+                    tracing::warn!(connect = %key, %error, "cannot pause a connector without workers")
+                }
+            }
         }
         let ready = connect.status.as_ref().and_then(|it| conditions::get(&it.conditions, READY));
         let ready = ready.filter(|it| it.reason != ConnectReason::Running.as_str());
@@ -170,7 +183,12 @@ async fn run(
         redactor: Redactor::default(),
         now,
     };
-    match context.reconcile().await {
+    let outcome = context.reconcile().await;
+    if matches!(&outcome, Ok(Outcome::Status((reason, _))) if *reason != ConnectorReason::Applying)
+    {
+        context.memory.handled = Some(version);
+    }
+    match outcome {
         Ok(Outcome::Status(problem)) | Err(problem) => Some(problem),
         Ok(Outcome::Deleted { retention: None }) => None,
         Ok(Outcome::Deleted { retention: Some(reason) }) => {
