@@ -117,11 +117,13 @@ async fn serve_connection(
         active_at.set(started_at);
         let is_api = routes::is_api(http::route(request.uri().path()));
         let origin = source::invited_origin(&console.options, request.headers()).filter(|_| is_api);
-        let result = tokio::select! {
-            biased;
-            result = Box::pin(respond(console, bodies, request, peer, origin.is_some())) => result,
-            () = clock.sleep(REQUEST_TIMEOUT) => Err(Problem::unavailable("the request took more than a minute")),
-        };
+        let result = clock
+            .timeout(
+                REQUEST_TIMEOUT,
+                Box::pin(respond(console, bodies, request, peer, origin.is_some())),
+            )
+            .await
+            .unwrap_or_else(|| Err(Problem::unavailable("the request took more than a minute")));
         let mut response =
             result.unwrap_or_else(|problem| http::json(problem.status, &problem.to_json()));
         for (name, value) in RESPONSE_HEADERS {

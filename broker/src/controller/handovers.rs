@@ -45,11 +45,11 @@ impl ActiveController {
         decide: impl FnOnce(&Controller<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<R, CommitError> {
         let (reply, handovers) = self.control.decide_with_handovers(|it, _| decide(it)).await?;
-        tokio::select! {
-            biased;
-            () = self.control.handovers.wait_for(&handovers) => {}
-            () = self.node.world.clock.sleep(CALLER_WAIT) => {}
-        }
+        self.node
+            .world
+            .clock
+            .timeout(CALLER_WAIT, self.control.handovers.wait_for(&handovers))
+            .await;
         Ok(reply)
     }
 }
@@ -163,11 +163,8 @@ async fn prepare(
             error => error.into(),
         })
     };
-    let response = tokio::select! {
-        biased;
-        response = exchange => response?,
-        () = clock.sleep(2 * REQUEST_TIMEOUT) => return Err(PrepareError::TimedOut),
-    };
+    let response =
+        clock.timeout(2 * REQUEST_TIMEOUT, exchange).await.ok_or(PrepareError::TimedOut)??;
     if response.error_code != 0 {
         return Err(PrepareError::Rejected(response.error_code));
     }

@@ -108,11 +108,8 @@ async fn measure(active: &ActiveController, local: &impl LocalSizes, timeout: Du
         Some(Report { sizes, available: None, traffic: local.traffic().await })
     };
     let in_time = async |id: BrokerId| {
-        tokio::select! {
-            biased;
-            report = report_of(id) => Some((id, report?)),
-            () = active.node.world.clock.sleep(timeout) => None,
-        }
+        let report = active.node.world.clock.timeout(timeout, report_of(id)).await;
+        Some((id, report.flatten()?))
     };
     let live = state.image.live_brokers().filter(|(_, broker)| !broker.is_controller_only);
     let reports = join_all(live.map(|(id, _)| in_time(id))).await;

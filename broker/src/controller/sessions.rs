@@ -142,11 +142,13 @@ pub(crate) fn connection_lost(active: &Arc<ActiveController>, id: BrokerId) {
 async fn probe(active: &Arc<ActiveController>, id: BrokerId) -> bool {
     let Some((host, port)) = active.node.address_of(id) else { return false };
 
-    let is_refused = tokio::select! {
-        biased;
-        refused = active.node.peers.is_refused(&host, port) => refused,
-        () = active.node.world.clock.sleep(PROBE_TIMEOUT) => false,
-    };
+    let is_refused = active
+        .node
+        .world
+        .clock
+        .timeout(PROBE_TIMEOUT, active.node.peers.is_refused(&host, port))
+        .await
+        .unwrap_or(false);
     if is_refused {
         record_event(active, Event::ConnectionRefused { id });
     }

@@ -228,11 +228,7 @@ async fn request_logs(
         // Use a fixed version, because inter-broker APIs are not advertised in ApiVersions.
         connection.send_with_version(request, 0, REQUEST_TIMEOUT).await.ok()
     };
-    let response = tokio::select! {
-        biased;
-        response = response => response,
-        () = active.node.world.clock.sleep(REQUEST_TIMEOUT) => None,
-    };
+    let response = active.node.world.clock.timeout(REQUEST_TIMEOUT, response).await.flatten();
     if response.is_none() {
         tracing::debug!(%broker, "cannot get log end offsets from the broker");
     }

@@ -314,11 +314,12 @@ pub(crate) async fn run_heartbeats(
             }
         }
         let interval = lifecycle.node.state().settings.broker.broker_heartbeat_interval_ms;
-        tokio::select! {
-            biased;
-            () = lifecycle.heartbeat_now.notified() => {}
-            () = clock.sleep(Duration::from_millis(u64::from(interval.unsigned_abs()))) => {}
-        }
+        clock
+            .timeout(
+                Duration::from_millis(u64::from(interval.unsigned_abs())),
+                lifecycle.heartbeat_now.notified(),
+            )
+            .await;
     }
 }
 

@@ -54,11 +54,10 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
     while clock.tick() < started_at.saturating_add(wait_limit()) {
         // A local controller that has lost its majority never responds, so the timeout is enforced
         // here.
-        let result = tokio::select! {
-            biased;
-            response = channel.send(request(node, ACQUIRE), REQUEST_TIMEOUT) => response,
-            () = clock.sleep(REQUEST_TIMEOUT) => Err(ChannelError::NoController),
-        };
+        let result = clock
+            .timeout(REQUEST_TIMEOUT, channel.send(request(node, ACQUIRE), REQUEST_TIMEOUT))
+            .await
+            .unwrap_or(Err(ChannelError::NoController));
         let reason = match result {
             Ok(response) if response.error_code == 0 => return,
             // Another holder acquired the lease for this shutdown.
@@ -123,10 +122,8 @@ pub(crate) async fn release_lease_when_in_sync(
         }
         // A release shows up as a state change.
         let renewal = Duration::from_millis(lease.ttl_ms.unsigned_abs()) / 3;
-        tokio::select! {
-            biased;
-            changed = states.changed() => if changed.is_err() { return },
-            () = clock.sleep(renewal) => {}
+        if let Some(Err(_)) = clock.timeout(renewal, states.changed()).await {
+            return;
         }
     }
 }

@@ -32,9 +32,5 @@ pub(crate) async fn catch_up_with_controller(node: &Node, channel: &ControllerCh
         }
         Some(())
     };
-    tokio::select! {
-        biased;
-        caught_up = caught_up => caught_up.is_some(),
-        () = node.world.clock.sleep(TIMEOUT) => false,
-    }
+    node.world.clock.timeout(TIMEOUT, caught_up).await.flatten().is_some()
 }

@@ -264,11 +264,7 @@ pub(crate) async fn with_timeout<T>(
     timeout: Duration,
     result: impl Future<Output = Result<T, Unavailable>>,
 ) -> Result<T, Unavailable> {
-    tokio::select! {
-        biased;
-        result = result => result,
-        () = clock.sleep(timeout) => Err(Unavailable::TimedOut),
-    }
+    clock.timeout(timeout, result).await.unwrap_or(Err(Unavailable::TimedOut))
 }
 
 #[cfg(test)]

@@ -481,11 +481,12 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             // The interval may have been lowered.
             expire_at = expire_at.min(self.log.now().after(expiry_interval()));
             let wake_at = deadline.map_or(expire_at, |deadline| deadline.min(expire_at));
-            tokio::select! {
-                biased;
-                () = self.wakeup.notified() => {}
-                () = clock.sleep_until(wake_at.min(self.log.now().after(SETTINGS_INTERVAL))) => {}
-            }
+            clock
+                .timeout_at(
+                    wake_at.min(self.log.now().after(SETTINGS_INTERVAL)),
+                    self.wakeup.notified(),
+                )
+                .await;
             let now = self.log.now();
             let is_due = now.tick >= wake_at || !self.deleted_topics.borrow().is_empty();
             if !is_due && self.paused_since.get().is_none() {

@@ -2,9 +2,10 @@
 //! labels is bounded, and the excess is combined.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::topics::OTHERS;
+use world::sync::lock;
 
 /// The maximum number of distinct labels.
 const SOFTWARE_MAX: usize = 100;
@@ -70,11 +71,6 @@ impl Drop for ClientGuard {
 
 fn software(name: &str, version: &str) -> Software {
     (name.into(), version.into())
-}
-
-fn lock(connections: &Mutex<ConnectionCounts>) -> MutexGuard<'_, ConnectionCounts> {
-    // A panic cannot leave the counts inconsistent, so poisoning is ignored.
-    connections.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -209,11 +209,7 @@ impl Copier {
         loop {
             let mut refresh = Box::pin(async {
                 clock.sleep(pause).await;
-                tokio::select! {
-                    biased;
-                    () = self.refresh_due.notified() => {}
-                    () = clock.sleep(REFRESH_INTERVAL) => {}
-                }
+                clock.timeout(REFRESH_INTERVAL, self.refresh_due.notified()).await;
                 self.refresh().await
             });
             let result = loop {

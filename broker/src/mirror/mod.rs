@@ -14,9 +14,10 @@ mod status;
 mod supervisor;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use engine::replication::throttle::Throttle;
+use world::sync::lock;
 
 pub(crate) use self::leaders::MirrorLeaders;
 use self::status::Status;
@@ -46,8 +47,4 @@ impl Mirrors {
     pub(crate) fn copied_bytes(&self) -> Vec<(Arc<str>, u64)> {
         lock(&self.traffic).iter().map(|(name, it)| (Arc::clone(name), it.bytes)).collect()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

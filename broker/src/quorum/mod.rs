@@ -348,13 +348,14 @@ impl Quorum {
                 let no_leader = Err(CommitError::NotController { leader: None });
                 return if leadership::has_leader_lease(&self.core) { Ok(()) } else { no_leader };
             }
-            tokio::select! {
-                biased;
-                changed = leaderships.changed() => changed.map_err(|_| CommitError::Stopping)?,
-                () = self.core.world.clock.sleep_until(deadline) => {
-                    return Err(CommitError::NotController { leader: None });
-                }
-            }
+            let changed = self
+                .core
+                .world
+                .clock
+                .timeout_at(deadline, leaderships.changed())
+                .await
+                .ok_or(CommitError::NotController { leader: None })?;
+            changed.map_err(|_| CommitError::Stopping)?;
         }
     }
 
@@ -368,13 +369,13 @@ impl Quorum {
         // With a shorter timeout, a large proposal would be retried while its first attempt is
         // still in flight.
         let timeout = PROPOSAL_TIMEOUT + transfer_time(records.len());
-        let result = tokio::select! {
-            biased;
-            result = self.write(Proposal { base_version, records }) => result,
-            () = self.core.world.clock.sleep(timeout) => {
-                return Err(CommitError::NotController { leader: None });
-            }
-        };
+        let result = self
+            .core
+            .world
+            .clock
+            .timeout(timeout, self.write(Proposal { base_version, records }))
+            .await
+            .ok_or(CommitError::NotController { leader: None })?;
         let not_controller = |forward: ForwardToLeader<Types>| CommitError::NotController {
             leader: forward.leader_id.map(broker_id_of).filter(|leader| *leader != self.node()),
         };
@@ -416,20 +417,21 @@ impl Quorum {
         let (mut leaderships, clock) = (self.leaderships(), &self.core.world.clock);
         // A round of heartbeats tells the voters what is committed. Otherwise they would apply the
         // last entries, such as this broker's shutdown, only after the election.
-        tokio::select! {
-            biased;
-            _ = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex) => {}
-            () = clock.sleep(Duration::from_millis(HEARTBEAT_MS)) => {}
-        }
+        clock
+            .timeout(
+                Duration::from_millis(HEARTBEAT_MS),
+                self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex),
+            )
+            .await;
         let deadline = clock.tick() + TRANSFER_TIMEOUT;
         let is_transferred = |leader: Option<BrokerId>| leader.is_some_and(|id| id != self.node());
         while !is_transferred(leaderships.borrow_and_update().leader) && clock.tick() < deadline {
             // Ignored once this node is not the leader. A failed quorum has nothing to transfer.
             let _ = self.core.raft.trigger().transfer_leader(successor).await;
-            tokio::select! {
-                biased;
-                changed = leaderships.changed() => if changed.is_err() { return },
-                () = clock.sleep(TRANSFER_RETRY_INTERVAL) => {}
+            if let Some(Err(_)) =
+                clock.timeout(TRANSFER_RETRY_INTERVAL, leaderships.changed()).await
+            {
+                return;
             }
         }
     }

@@ -86,11 +86,10 @@ pub(super) async fn observe(core: Core) {
             continue;
         }
         let target = fetcher.target(&core);
-        let result = tokio::select! {
-            biased;
-            result = fetcher.fetch(&core, target) => result,
-            () = clock.sleep(fetcher.timeout()) => Err(PeerError::TimedOut.into()),
-        };
+        let result = clock
+            .timeout(fetcher.timeout(), fetcher.fetch(&core, target))
+            .await
+            .unwrap_or(Err(PeerError::TimedOut.into()));
         match result {
             Ok(leader) => {
                 (fetcher.leader, fetcher.failures) = (leader, 0);

@@ -237,11 +237,8 @@ impl Peer {
         let connection_timeout = timeout + UNRESPONSIVE_TIMEOUT;
         let exchange =
             async { Ok(self.connection().await?.send(&request, connection_timeout).await?) };
-        let response = tokio::select! {
-            biased;
-            result = exchange => result,
-            () = world.clock.sleep(timeout) => Err(PeerError::TimedOut),
-        }?;
+        let response =
+            world.clock.timeout(timeout, exchange).await.unwrap_or(Err(PeerError::TimedOut))?;
         self.link.waiting_since.set(None);
         match response.error_code {
             0 => Ok(Resp::from_bytes(response.body)?),

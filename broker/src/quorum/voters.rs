@@ -170,11 +170,7 @@ async fn await_change<T>(
     timeout: Duration,
     change: impl Future<Output = Result<T, RaftError<Types, ClientWriteError<Types>>>>,
 ) -> Result<(), VoterError> {
-    let result = tokio::select! {
-        biased;
-        result = change => result,
-        () = core.world.clock.sleep(timeout) => return Err(VoterError::TimedOut),
-    };
+    let result = core.world.clock.timeout(timeout, change).await.ok_or(VoterError::TimedOut)?;
     match result {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(

@@ -36,11 +36,7 @@ pub(super) async fn run(
         Follower { registry, log, controller, connections, synced_at: Duration::ZERO };
     loop {
         let mut waiting = Vec::new();
-        tokio::select! {
-            biased;
-            _ = requests.recv_many(&mut waiting, QUEUE_MAX) => {}
-            () = node.world.clock.sleep(POLL_INTERVAL) => {}
-        }
+        node.world.clock.timeout(POLL_INTERVAL, requests.recv_many(&mut waiting, QUEUE_MAX)).await;
         let result = follower.catch_up(!waiting.is_empty()).await;
         for reply in waiting {
             let _ = reply.send(result.clone());

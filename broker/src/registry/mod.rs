@@ -287,10 +287,11 @@ impl Registry {
             let _ = queue.send(message(sender)).await;
             receiver.await.map_err(|_| log::STOPPING)?
         };
-        tokio::select! {
-            biased;
-            result = exchange => result,
-            () = self.node.world.clock.sleep(timeout) => Err("timed out waiting for its log".to_owned()),
-        }
+        self.node
+            .world
+            .clock
+            .timeout(timeout, exchange)
+            .await
+            .unwrap_or_else(|| Err("timed out waiting for its log".to_owned()))
     }
 }

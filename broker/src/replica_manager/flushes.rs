@@ -158,11 +158,7 @@ impl ReplicaManager {
                     buffered: stats.buffered_bytes as f64 / limits.buffer_bytes.max(1) as f64,
                 });
                 previous_end = stats.end;
-                tokio::select! {
-                    biased;
-                    () = self.write_back(due).await => {}
-                    () = clock.sleep(WRITEBACK_WAIT_MAX) => {}
-                }
+                clock.timeout(WRITEBACK_WAIT_MAX, self.write_back(due).await).await;
             }
         }
     }

@@ -78,11 +78,7 @@ impl Router<ReplicaManager> {
                 clock.sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::select! {
-            biased;
-            () = wait => {}
-            () = clock.sleep(STOP_WAIT_MAX) => {}
-        }
+        clock.timeout(STOP_WAIT_MAX, wait).await;
     }
 }
 

@@ -94,11 +94,7 @@ impl ReplicaManager {
         partition.borrow_mut().request_roll();
         if let Some(write) = self.start_write(partition) {
             // Limit the wait: under steady traffic, the task continues with further writes.
-            tokio::select! {
-                biased;
-                _ = write => {}
-                () = self.node.world.clock.sleep(ROLL_TIMEOUT) => {}
-            }
+            self.node.world.clock.timeout(ROLL_TIMEOUT, write).await;
         }
     }
 

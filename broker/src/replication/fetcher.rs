@@ -258,11 +258,15 @@ impl Fetcher {
         }
         if !self.partitions.borrow().is_empty() {
             let request = wire::ApiVersionsRequest::default();
-            tokio::select! {
-                biased;
-                _ = connection.send_with_version(&request, 0, RESPONSE_TIMEOUT) => {}
-                () = replicas.node.world.clock.sleep(INTERRUPT_TIMEOUT) => {}
-            }
+            replicas
+                .node
+                .world
+                .clock
+                .timeout(
+                    INTERRUPT_TIMEOUT,
+                    connection.send_with_version(&request, 0, RESPONSE_TIMEOUT),
+                )
+                .await;
         }
     }
 

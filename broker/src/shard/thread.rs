@@ -198,10 +198,8 @@ async fn drain(shard: &Rc<Shard>, connections: &ConnectionQuotas, inbox: &mut In
                 partition.borrow_mut().give_up_on_followers();
             }
         }
-        tokio::select! {
-            biased;
-            job = inbox.recv() => if let Some(job) = job { job.run(shard) },
-            () = clock.sleep(POLL_INTERVAL) => {}
+        if let Some(job) = clock.timeout(POLL_INTERVAL, inbox.recv()).await.flatten() {
+            job.run(shard);
         }
     }
 }

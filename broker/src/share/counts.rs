@@ -85,11 +85,11 @@ impl SharePartitions {
         }
         let chunks = by_leader.values().flat_map(|it| it.chunks(PARTITIONS_PER_REQUEST));
         let requests = chunks.map(async |partitions| {
-            tokio::select! {
-                biased;
-                result = self.ask_leader(group, partitions) => result,
-                () = node.world.clock.sleep(TIMEOUT) => Err(ErrorCode::RequestTimedOut.into()),
-            }
+            node.world
+                .clock
+                .timeout(TIMEOUT, self.ask_leader(group, partitions))
+                .await
+                .unwrap_or(Err(ErrorCode::RequestTimedOut.into()))
         });
         for result in join_all(requests).await {
             match result {

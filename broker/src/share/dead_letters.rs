@@ -275,11 +275,8 @@ async fn produce(
             is_held_back: false,
         };
         let appended = share.admission.produce(target, produced, &Arc::default());
-        let outcome = tokio::select! {
-            biased;
-            outcome = appended => outcome.ok(),
-            () = node.world.clock.sleep(SHARE_WRITE_TIMEOUT) => None,
-        };
+        let outcome =
+            node.world.clock.timeout(SHARE_WRITE_TIMEOUT, appended).await.and_then(Result::ok);
         return outcome
             .ok_or(ErrorCode::RequestTimedOut)?
             .map(drop)

@@ -137,11 +137,12 @@ impl StateWriter<'_> {
             {
                 return Ok(());
             }
-            tokio::select! {
-                biased;
-                () = partition.changed.notified() => {}
-                () = clock.sleep_until(deadline.map_or(verify_at, |at| at.min(verify_at))) => {}
-            }
+            clock
+                .timeout_at(
+                    deadline.map_or(verify_at, |at| at.min(verify_at)),
+                    partition.changed.notified(),
+                )
+                .await;
         }
     }
 

@@ -77,11 +77,7 @@ pub(super) async fn commit(
             }
         }
     };
-    tokio::select! {
-        biased;
-        () = applied => {}
-        () = clock.sleep_until(deadline) => {}
-    }
+    clock.timeout_at(deadline, applied).await;
     Ok(())
 }
 

@@ -235,10 +235,9 @@ pub(crate) async fn write_marker(
             .await;
         appended.ok_or(ErrorCode::NotLeaderOrFollower)??.await
     };
-    tokio::select! {
-        biased;
-        result = written => result.err().unwrap_or(ErrorCode::None),
-        () = manager.replicas.node.world.clock.sleep(WRITE_TIMEOUT) => ErrorCode::RequestTimedOut,
+    match manager.replicas.node.world.clock.timeout(WRITE_TIMEOUT, written).await {
+        Some(result) => result.err().unwrap_or(ErrorCode::None),
+        None => ErrorCode::RequestTimedOut,
     }
 }
 

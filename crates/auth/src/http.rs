@@ -57,12 +57,12 @@ impl Endpoint {
                 let (source, disk) = (source.clone(), Arc::clone(&world.disk));
                 blocking(&*world.tasks, Pool::Read, move || source.read(&*disk)).await
             }
-            Self::Http(uri, trust) => tokio::select! {
-                biased;
-                result = Box::pin(follow_redirects(world, uri, trust.as_ref(), post)) => result,
-                () = world.clock.sleep(TIMEOUT) => Err(Error::new("no response within 5 s")),
-            }
-            .map_err(|error| error.context(uri)),
+            Self::Http(uri, trust) => world
+                .clock
+                .timeout(TIMEOUT, Box::pin(follow_redirects(world, uri, trust.as_ref(), post)))
+                .await
+                .unwrap_or_else(|| Err(Error::new("no response within 5 s")))
+                .map_err(|error| error.context(uri)),
         }
     }
 }

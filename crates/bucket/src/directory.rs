@@ -7,13 +7,14 @@
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
 use world::bucket::{BucketError, Condition, Object, Upload, check_part_size};
 use world::clock::LocalFuture;
+use world::sync::lock;
 use world::tasks::blocking;
 use world::{Bucket, OpenMode, Pool, World};
 
@@ -359,11 +360,6 @@ struct UploadState {
     bytes: u64,
 }
 
-fn locked(progress: &Mutex<UploadState>) -> MutexGuard<'_, UploadState> {
-    // No code panics while it holds this lock.
-    progress.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Upload for DirectoryUpload {
     fn add_part(&self, index: usize, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
         let (this, key) = (self.bucket.clone(), self.key.clone());
@@ -374,7 +370,7 @@ impl Upload for DirectoryUpload {
             this.path(&key)?;
             // Record the path before writing, so that an abort also removes a partially written part.
             let staged =
-                locked(&progress).staged.get_or_insert_with(|| this.new_staging_path(&key)).clone();
+                lock(&progress).staged.get_or_insert_with(|| this.new_staging_path(&key)).clone();
             let write = |bytes: Bytes, position: Option<u64>| {
                 let staged = staged.clone();
                 let key = key.clone();
@@ -386,7 +382,7 @@ impl Upload for DirectoryUpload {
             created.get_or_try_init(|| write(Bytes::new(), None)).await?;
             let len = part.len() as u64;
             write(part, Some(index as u64 * len)).await?;
-            let mut progress = locked(&progress);
+            let mut progress = lock(&progress);
             progress.bytes = progress.bytes.max((index as u64 + 1) * len);
             Ok(())
         })
@@ -394,7 +390,7 @@ impl Upload for DirectoryUpload {
 
     fn finish(&self, last_part: Bytes) -> LocalFuture<Result<(), BucketError>> {
         let (this, key) = (self.bucket.clone(), self.key.clone());
-        let UploadState { staged, bytes } = locked(&self.progress).clone();
+        let UploadState { staged, bytes } = lock(&self.progress).clone();
         Box::pin(async move {
             let Some(staged) = staged else {
                 return this.put(&key, last_part, Condition::None).await.map(drop);
@@ -425,7 +421,7 @@ impl Upload for DirectoryUpload {
     }
 
     fn abort(&self) -> LocalFuture<Result<(), BucketError>> {
-        let UploadState { staged, .. } = locked(&self.progress).clone();
+        let UploadState { staged, .. } = lock(&self.progress).clone();
         let Some(staged) = staged else { return Box::pin(async { Ok(()) }) };
         self.bucket.run_blocking(Pool::Files, move |this| this.remove_staged(&staged))
     }

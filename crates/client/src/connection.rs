@@ -138,13 +138,9 @@ ErrorKind::InvalidData => Error::Authentication { address: address.clone(), reas
 _ => unreachable(format!("the TLS handshake was interrupted, so the listener may not use TLS: {error}")),
 })
         };
-        let stream = tokio::select! {
-            biased;
-            stream = connect => stream?,
-            () = world.clock.sleep(CONNECT_TIMEOUT) => {
-                return Err(unreachable(format!("no response within {} s", CONNECT_TIMEOUT.as_secs())));
-            }
-        };
+        let stream = world.clock.timeout(CONNECT_TIMEOUT, connect).await.ok_or_else(|| {
+            unreachable(format!("no response within {} s", CONNECT_TIMEOUT.as_secs()))
+        })??;
         let (queue, queue_rx) = mpsc::channel(QUEUE_MAX);
         let shared = Rc::new(Shared::default());
         let (read, write) = tokio::io::split(stream);
@@ -310,16 +306,20 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         let Encoded { api, correlation_id, frame } = request;
         let (reply_tx, reply_rx) = oneshot::channel();
         let outgoing = Outgoing { frame, correlation_id, reply_tx, expects_response };
-        tokio::select! {
-            biased;
-            sent = self.inner.queue.send(outgoing) => sent.map_err(|_| self.disconnected(api))?,
-            () = self.inner.world.clock.sleep(timeout) => return Err(self.timed_out(api, timeout)),
-        }
-        tokio::select! {
-            biased;
-            reply_rx = reply_rx => reply_rx.map_err(|_| self.disconnected(api)),
-            () = self.inner.world.clock.sleep(timeout) => Err(self.timed_out(api, timeout)),
-        }
+        self.inner
+            .world
+            .clock
+            .timeout(timeout, self.inner.queue.send(outgoing))
+            .await
+            .ok_or_else(|| self.timed_out(api, timeout))?
+            .map_err(|_| self.disconnected(api))?;
+        self.inner
+            .world
+            .clock
+            .timeout(timeout, reply_rx)
+            .await
+            .ok_or_else(|| self.timed_out(api, timeout))?
+            .map_err(|_| self.disconnected(api))
     }
 
     fn malformed(&self, api: ApiKey, source: wire::DecodeError) -> Error {

@@ -116,11 +116,11 @@ impl RemoteRegistry {
             if turn > clock.tick() {
                 clock.sleep_until(turn).await;
             }
-            let response = tokio::select! {
-                biased;
-                result = Box::pin(self.exchange(target)) => result.map_err(|error| failed(&error))?,
-                () = clock.sleep(TIMEOUT) => return Err(failed(&"no response within 30 s")),
-            };
+            let response = clock
+                .timeout(TIMEOUT, Box::pin(self.exchange(target)))
+                .await
+                .ok_or_else(|| failed(&"no response within 30 s"))?
+                .map_err(|error| failed(&error))?;
             self.adjust_spacing(response.status().as_u16());
             attempt += 1;
             match response.status().as_u16() {

@@ -31,6 +31,7 @@ pub mod net;
 pub mod real;
 pub mod rng;
 pub mod simulated;
+pub mod sync;
 pub mod tasks;
 pub mod watch;
 

@@ -287,10 +287,9 @@ impl Rest {
         timeout: Duration,
         step: impl Future<Output = std::io::Result<T>>,
     ) -> Result<T, String> {
-        tokio::select! {
-            biased;
-            result = step => result.map_err(|error| error.to_string()),
-            () = self.world.clock.sleep(timeout) => Err(format!("no response within {} s", timeout.as_secs())),
+        match self.world.clock.timeout(timeout, step).await {
+            Some(result) => result.map_err(|error| error.to_string()),
+            None => Err(format!("no response within {} s", timeout.as_secs())),
         }
     }
 }

@@ -111,12 +111,22 @@ pub(super) async fn run_election(
     let mut last_error = String::new();
     loop {
         // Dropping a request before its response also closes its connection.
-        let result = tokio::select! {
-            biased;
-            result = try_acquire_or_renew(client.clone(), namespace, name, identity, &mut observed, leadership) => {
-                result.map_err(|error| error.to_string())
-            }
-            () = clock.sleep(REQUEST_TIMEOUT) => Err(format!("no response within {REQUEST_TIMEOUT:?}")),
+        let result = match clock
+            .timeout(
+                REQUEST_TIMEOUT,
+                try_acquire_or_renew(
+                    client.clone(),
+                    namespace,
+                    name,
+                    identity,
+                    &mut observed,
+                    leadership,
+                ),
+            )
+            .await
+        {
+            Some(result) => result.map_err(|error| error.to_string()),
+            None => Err(format!("no response within {REQUEST_TIMEOUT:?}")),
         };
         match result {
             Ok(()) => last_error.clear(),

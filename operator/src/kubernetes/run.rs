@@ -284,10 +284,6 @@ async fn run_worker(
         if pass.steps > 0 || pass.written > 0 {
             tracing::debug!(resource = %cluster, ?pass, "reconciled");
         }
-        tokio::select! {
-            biased;
-            () = triggers.wait_for(&cluster) => {}
-            () = world.clock.sleep(pass.next) => {}
-        }
+        world.clock.timeout(pass.next, triggers.wait_for(&cluster)).await;
     }
 }

@@ -345,11 +345,12 @@ async fn wait_for_append(
 ) -> Option<AppendOutcome> {
     let stopping = Err(AppendRejection::Unavailable(PartitionUnavailable::Stopping));
     let Some(deadline) = deadline else { return Some(reply_rx.await.unwrap_or(stopping)) };
-    tokio::select! {
-        biased;
-        outcome = reply_rx => Some(outcome.unwrap_or(stopping)),
-        () = async { ctx.node().world.clock.sleep_until(deadline).await } => None,
-    }
+    ctx.node()
+        .world
+        .clock
+        .timeout_at(deadline, reply_rx)
+        .await
+        .map(|outcome| outcome.unwrap_or(stopping))
 }
 
 fn fill(partition: &mut PartitionProduceResponse, outcome: Option<AppendOutcome>) {

@@ -138,12 +138,15 @@ pub(super) async fn wait_until_stored(
     for (key, stored) in applied {
         let result = match stored {
             Err(error) => Err(error),
-            Ok(stored) => tokio::select! {
-                biased;
-                result = stored => result.map_err(|_| ErrorCode::NotLeaderOrFollower.into()),
-                () = ctx.node().world.clock.sleep_until(ctx.received_at + SHARE_WRITE_TIMEOUT) => {
-                    Err(ErrorCode::RequestTimedOut.into())
-                }
+            Ok(stored) => match ctx
+                .node()
+                .world
+                .clock
+                .timeout_at(ctx.received_at + SHARE_WRITE_TIMEOUT, stored)
+                .await
+            {
+                Some(result) => result.map_err(|_| ErrorCode::NotLeaderOrFollower.into()),
+                None => Err(ErrorCode::RequestTimedOut.into()),
             },
         };
         confirmed.insert(key, result);

@@ -5,10 +5,11 @@ pub(super) mod get_telemetry_subscriptions;
 pub(super) mod push_telemetry;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use engine::telemetry::{Assignment, ClientInfo, ClientMetrics, Subscriptions};
 use wire::Uuid;
+use world::sync::lock;
 
 use super::context::RequestContext;
 
@@ -48,8 +49,4 @@ fn client_subscription(ctx: &RequestContext, instance: Uuid) -> Assignment {
         software: ctx.context.software(),
         address: ctx.context.peer,
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

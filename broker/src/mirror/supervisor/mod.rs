@@ -253,14 +253,11 @@ impl Supervisor {
                 &request,
                 2 * BROKER_TIMEOUT,
             );
-            tokio::select! {
-                biased;
-                response = send => Some((broker, response.ok()?)),
-                () = self.node.world.clock.sleep(BROKER_TIMEOUT) => {
-                    self.peers.retain(|key| key.broker != broker);
-                    None
-                }
-            }
+            let Some(response) = self.node.world.clock.timeout(BROKER_TIMEOUT, send).await else {
+                self.peers.retain(|key| key.broker != broker);
+                return None;
+            };
+            Some((broker, response.ok()?))
         });
         join_all(calls).await.into_iter().flatten().collect()
     }

@@ -235,11 +235,7 @@ impl TieredStorage {
     }
 
     async fn in_time<T>(&self, request: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            biased;
-            response = request => Some(response),
-            () = self.clock.sleep(PROBE_TIMEOUT) => None,
-        }
+        self.clock.timeout(PROBE_TIMEOUT, request).await
     }
 
     async fn segments_in(

@@ -92,11 +92,7 @@ pub(crate) async fn reclaim_space(
     loop {
         let interval = reclaimer.run_once().await;
         clock.sleep(INTERVAL_MIN).await;
-        tokio::select! {
-            biased;
-            () = logs.storage.plan_due.notified() => {}
-            () = clock.sleep(interval) => {}
-        }
+        clock.timeout(interval, logs.storage.plan_due.notified()).await;
     }
 }
 

@@ -220,11 +220,10 @@ impl TieredStorage {
                 Err(RemoteReadError::Loading(load)) => load,
                 result => return result,
             };
-            tokio::select! {
-                biased;
-                () = load.wait_until_done() => {}
-                () = self.clock.sleep_until(deadline) => return Err(RemoteReadError::TimedOut),
-            }
+            self.clock
+                .timeout_at(deadline, load.wait_until_done())
+                .await
+                .ok_or(RemoteReadError::TimedOut)?;
         }
     }
 

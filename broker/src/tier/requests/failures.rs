@@ -7,7 +7,7 @@ use engine::tier::object_health::{Backoff, Finding, RequestFailure};
 use engine::tier::topic_of;
 use world::bucket::BucketError;
 
-use super::{BucketClient, BucketOperation, OWNER_KEY, locked};
+use super::{BucketClient, BucketOperation, OWNER_KEY, lock};
 
 /// While more objects than this fail, further ones are not logged.
 const LOGGED_OBJECTS_MAX: usize = 20;
@@ -27,7 +27,7 @@ fn scope(operation: BucketOperation, key: &str) -> Option<&str> {
 impl BucketClient {
     /// Returns the current error of the first of these operations that is failing for all objects, as far as is known.
     pub(in crate::tier) fn last_error(&self, operations: &[BucketOperation]) -> Option<String> {
-        let health = locked(&self.health);
+        let health = lock(&self.health);
         operations.iter().find_map(|operation| {
             let health = &health[*operation as usize];
             // The regular read of the owner shows whether all reads fail.
@@ -39,7 +39,7 @@ impl BucketClient {
 
     /// Returns the errors of single objects that keep failing.
     pub(in crate::tier) fn object_errors(&self) -> Vec<String> {
-        locked(&self.health).iter().flat_map(|it| it.object_failures().map(str::to_owned)).collect()
+        lock(&self.health).iter().flat_map(|it| it.object_failures().map(str::to_owned)).collect()
     }
 
     /// Whether any of these operations is backing off for all objects.
@@ -49,19 +49,19 @@ impl BucketClient {
 
     /// Whether the store refuses all reads, as when the bucket or its encryption key was deleted.
     pub(in crate::tier) fn refuses_reads(&self) -> bool {
-        locked(&self.health)[BucketOperation::Get as usize].is_bucket_refused()
+        lock(&self.health)[BucketOperation::Get as usize].is_bucket_refused()
     }
 
     /// Whether the last request for `key` failed.
     pub(in crate::tier) fn has_failed(&self, operation: BucketOperation, key: &str) -> bool {
         scope(operation, key)
-            .is_some_and(|object| locked(&self.health)[operation as usize].has_failed(object))
+            .is_some_and(|object| lock(&self.health)[operation as usize].has_failed(object))
     }
 
     /// Whether requests for `key` keep failing although others succeed.
     pub(in crate::tier) fn is_isolated(&self, operation: BucketOperation, key: &str) -> bool {
         scope(operation, key)
-            .is_some_and(|object| locked(&self.health)[operation as usize].is_isolated(object))
+            .is_some_and(|object| lock(&self.health)[operation as usize].is_isolated(object))
     }
 
     /// Returns the last error if a request for `key` has to wait.
@@ -70,7 +70,7 @@ impl BucketClient {
         operation: BucketOperation,
         key: &str,
     ) -> Result<(), BucketError> {
-        match locked(&self.health)[operation as usize]
+        match lock(&self.health)[operation as usize]
             .backoff(scope(operation, key), self.clock.tick())
         {
             None => Ok(()),
@@ -81,7 +81,7 @@ impl BucketClient {
 
     /// Forgets the failures of objects that are no longer requested.
     pub(in crate::tier) fn expire_failures(&self, now: Duration) {
-        locked(&self.health).iter_mut().for_each(|health| health.expire(now));
+        lock(&self.health).iter_mut().for_each(|health| health.expire(now));
     }
 
     /// Returns the name of the partition or topic whose prefix `key` starts with, unless it was deleted.
@@ -119,7 +119,7 @@ impl BucketClient {
         let now = self.clock.tick();
         let object = scope(operation, key);
         let Some(error @ (BucketError::Unavailable(_) | BucketError::Refused(_))) = error else {
-            let outage = locked(&self.health)[operation as usize].on_success(object, now);
+            let outage = lock(&self.health)[operation as usize].on_success(object, now);
             if let Some(time) = outage {
                 tracing::info!(right = ?operation, ?time, "bucket requests are succeeding again");
             }
@@ -129,7 +129,7 @@ impl BucketClient {
         let is_refused = matches!(error, BucketError::Refused(_));
         let failure = RequestFailure { object, is_refused, error: &error.to_string(), sent_at };
         let jitter = self.rng.next_u64("bucket-pause");
-        let finding = locked(&self.health)[operation as usize].on_failure(failure, now, jitter);
+        let finding = lock(&self.health)[operation as usize].on_failure(failure, now, jitter);
         match finding {
             Finding::BucketFails => {
                 tracing::warn!(%error, "bucket requests are failing: {}; retrying", operation.impact());

@@ -14,7 +14,7 @@ pub(super) mod shares;
 pub(super) mod window;
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use futures_util::future::select_ok;
 use tokio::sync::{mpsc, oneshot};
 use world::bucket::{BucketError, Condition, Object};
 use world::clock::{Clock, LocalFuture};
+use world::sync::lock;
 use world::tasks::spawn_local;
 use world::{Bucket, Rng, World};
 
@@ -232,14 +233,14 @@ impl BucketClient {
     ) -> Result<Bytes, BucketError> {
         let (clock, started_at) = (Arc::clone(&self.clock), self.clock.tick());
         let is_failing = self.last_error(&[BucketOperation::Get]).is_some();
-        let hedge_delay = locked(&self.hedge).delay().filter(|_| !is_failing);
+        let hedge_delay = lock(&self.hedge).delay().filter(|_| !is_failing);
         let hedge = Arc::clone(&self.hedge);
         let object_key = key.clone();
         let work = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<_> {
             let (bucket, bytes) = (Arc::clone(bucket), range.end - range.start);
             Box::pin(async move {
                 let get = || bucket.get_range(&object_key, range.clone());
-                let may_hedge = || locked(&hedge).try_hedge();
+                let may_hedge = || lock(&hedge).try_hedge();
                 hedged(&*clock, hedge_delay, may_hedge, || {
                     Box::pin(with_timeout(&*clock, bytes, get()))
                 })
@@ -249,7 +250,7 @@ impl BucketClient {
         let (part, was_hedged) = self.execute(BucketOperation::Get, &key, work).await?;
         self.count_requests(BucketOperation::Get, u64::from(was_hedged));
         let elapsed = self.clock.tick().saturating_sub(started_at);
-        locked(&self.hedge).on_response(elapsed);
+        lock(&self.hedge).on_response(elapsed);
         Ok(part)
     }
 
@@ -366,11 +367,6 @@ impl BucketClient {
     }
 }
 
-fn locked<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless: a panic leaves the counters and timestamps valid.
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// A paginated listing of keys.
 pub(super) struct Pages<'a> {
     requests: &'a BucketClient,
@@ -403,13 +399,9 @@ pub(super) async fn with_timeout<T>(
     response: LocalFuture<Result<T, BucketError>>,
 ) -> Result<T, BucketError> {
     let timeout = BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
-    tokio::select! {
-        biased;
-        response = response => response,
-        () = clock.sleep(timeout) => {
-            Err(BucketError::Unavailable(format!("no response within {} s", timeout.as_secs())))
-        }
-    }
+    clock.timeout(timeout, response).await.unwrap_or_else(|| {
+        Err(BucketError::Unavailable(format!("no response within {} s", timeout.as_secs())))
+    })
 }
 
 /// Calls `send`, calls it again after `hedge_delay`, and returns the first successful response. The
@@ -425,10 +417,8 @@ where
 {
     let mut first = send();
     let Some(hedge_delay) = hedge_delay else { return Ok((first.await?, false)) };
-    tokio::select! {
-        biased;
-        response = &mut first => return Ok((response?, false)),
-        () = clock.sleep(hedge_delay) => {}
+    if let Some(response) = clock.timeout(hedge_delay, &mut first).await {
+        return Ok((response?, false));
     }
     if !may_hedge() {
         return Ok((first.await?, false));

@@ -150,15 +150,15 @@ impl TieredStorage {
         let work = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<_> {
             let response = request(&**bucket);
             Box::pin(async move {
-                tokio::select! {
-                    biased;
-                    response = response => response.map_err(|error| match error {
-                        BucketError::NotFound(_) | BucketError::Conflict(_) => BucketError::Unavailable(error.to_string()),
-                        error => error,
-                    }),
-                    () = clock.sleep(TRANSFER_TIMEOUT) => {
-                        Err(BucketError::Unavailable(format!("no response within {} s", TRANSFER_TIMEOUT.as_secs())))
+                match clock.timeout(TRANSFER_TIMEOUT, response).await {
+                    Some(Err(error @ (BucketError::NotFound(_) | BucketError::Conflict(_)))) => {
+                        Err(BucketError::Unavailable(error.to_string()))
                     }
+                    Some(response) => response,
+                    None => Err(BucketError::Unavailable(format!(
+                        "no response within {} s",
+                        TRANSFER_TIMEOUT.as_secs()
+                    ))),
                 }
             })
         };

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use engine::TopicId;
 use tokio::sync::Notify;
 
-use super::locked;
+use super::lock;
 
 /// The topics that hold a part of one resource, or wait for it.
 #[derive(Default)]
@@ -46,7 +46,7 @@ impl TopicShares {
     }
 
     fn usage_of(&self, topic: TopicId) -> Arc<Usage> {
-        let mut topics = locked(&self.0);
+        let mut topics = lock(&self.0);
         if let Some(usage) = topics.get(&topic).and_then(Weak::upgrade) {
             return usage;
         }

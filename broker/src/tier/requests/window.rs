@@ -10,7 +10,7 @@ use engine::TopicId;
 use tokio::sync::Semaphore;
 use world::clock::Clock;
 
-use super::locked;
+use super::lock;
 use super::shares::{Share, TopicShares};
 
 /// The initial and lowest limit, unless the budget is smaller.
@@ -62,7 +62,7 @@ impl Window {
     pub(in crate::tier) async fn reserve(&self, topic: TopicId, bytes: u64) -> Slot<'_> {
         let mib = u32::try_from(bytes.div_ceil(1 << 20).max(1)).expect("a part has a few MiB");
         assert!(mib as usize <= MIB_MIN.min(self.mib_max), "a part fits into the smallest window");
-        let share = self.topics.take(topic, mib as usize, || locked(&self.size).limit).await;
+        let share = self.topics.take(topic, mib as usize, || lock(&self.size).limit).await;
         self.permits.acquire_many(mib).await.expect("the semaphore is never closed").forget();
         Slot { window: self, mib: mib as usize, started_at: self.clock.tick(), _share: share }
     }
@@ -72,7 +72,7 @@ impl Drop for Slot<'_> {
     fn drop(&mut self) {
         let Window { clock, mib_max, permits, size, .. } = self.window;
         let elapsed = clock.tick().saturating_sub(self.started_at);
-        let mut size = locked(size);
+        let mut size = lock(size);
         // A limit that is not used says nothing about the network.
         let is_busy = permits.available_permits() < size.limit / 2 + MIB_SPARE;
         if elapsed > SLOW {

@@ -180,10 +180,10 @@ impl Worker<'_> {
         let mut job = pin!(command::run(&world, command, record, count));
         let mut is_locked = true;
         let status = loop {
-            tokio::select! {
-                biased;
-                status = &mut job => break status,
-                () = world.clock.sleep(KEEP_ALIVE.min(delivery.lock_duration / 3)) => {}
+            if let Some(status) =
+                world.clock.timeout(KEEP_ALIVE.min(delivery.lock_duration / 3), &mut job).await
+            {
+                break status;
             }
             if is_locked {
                 self.member.acknowledge(delivery, offset..=offset, Ack::Renew);

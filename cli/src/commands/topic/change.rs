@@ -248,10 +248,9 @@ async fn check_dead_letters(
         }
         Ok(())
     };
-    tokio::select! {
-        biased;
-        result = search => result,
-        () = admin.cluster().world().clock.sleep(TIMEOUT) => {
+    match admin.cluster().world().clock.timeout(TIMEOUT, search).await {
+        Some(result) => result,
+        None => {
             output::note("cannot check for pending dead letters: a coordinator does not respond");
             Ok(())
         }

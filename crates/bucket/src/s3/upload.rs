@@ -1,7 +1,7 @@
 //! S3 multipart uploads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::ProvideErrorMetadata;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tokio::sync::OnceCell;
 use world::bucket::{BucketError, Upload, check_part_size};
 use world::clock::LocalFuture;
+use world::sync::lock;
 
 use super::write::put_request;
 use super::{S3, Store};
@@ -43,11 +44,6 @@ impl S3Upload {
     }
 }
 
-fn locked(state: &Mutex<UploadState>) -> MutexGuard<'_, UploadState> {
-    // No code panics while it holds this lock.
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Upload for S3Upload {
     fn add_part(&self, index: usize, part: Bytes) -> LocalFuture<Result<(), BucketError>> {
         let (key, state) = (Arc::clone(&self.key), Arc::clone(&self.state));
@@ -58,7 +54,7 @@ impl Upload for S3Upload {
             let len = part.len();
             let part = upload_part(&store, &client, &key, id, (index + 1, part)).await?;
             let part = part.ok_or_else(|| BucketError::NotFound(key.to_string()))?;
-            let mut state = locked(&state);
+            let mut state = lock(&state);
             state.parts.insert(index, part);
             state.bytes = state.parts.len() * len;
             Ok(())
@@ -66,7 +62,7 @@ impl Upload for S3Upload {
     }
 
     fn finish(&self, last_part: Bytes) -> LocalFuture<Result<(), BucketError>> {
-        let UploadState { parts, bytes } = locked(&self.state).clone();
+        let UploadState { parts, bytes } = lock(&self.state).clone();
         assert!(parts.keys().copied().eq(0..parts.len()), "no part of an object is missing");
         let mut parts: Vec<CompletedPart> = parts.into_values().collect();
         let key = Arc::clone(&self.key);

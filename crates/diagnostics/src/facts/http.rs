@@ -142,13 +142,12 @@ fn old_client(line: &str) -> Option<(String, String)> {
 /// Returns a message for the user if the request fails or times out.
 pub async fn metrics(world: &World, host: &str, port: u16) -> Result<MetricsPage, String> {
     let before_ms = world.clock.wall_ms();
-    let response = tokio::select! {
-        biased;
-        response = get_metrics(world, host, port) => response.map_err(|error| error.to_string())?,
-        () = world.clock.sleep(TIMEOUT) => {
-            return Err(format!("no response within {} s", TIMEOUT.as_secs()));
-        }
-    };
+    let response = world
+        .clock
+        .timeout(TIMEOUT, get_metrics(world, host, port))
+        .await
+        .ok_or_else(|| format!("no response within {} s", TIMEOUT.as_secs()))?
+        .map_err(|error| error.to_string())?;
     let local_time_ms = i64::midpoint(before_ms, world.clock.wall_ms());
     parse_response(response, local_time_ms)
 }

@@ -36,9 +36,10 @@ mod writer;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use world::Disk;
+use world::sync::lock;
 
 pub(crate) use self::file::{DurableBy, append};
 pub(crate) use self::format::SegmentId;
@@ -182,7 +183,7 @@ impl Journal {
         let target =
             self.with_writer(|writer| Ok(Some(target(writer)).filter(|it| *it > writer.synced)));
         let Some(target) = target?.flatten() else { return Ok(()) };
-        let _only_sync = locked(&self.sync_lock);
+        let _only_sync = lock(&self.sync_lock);
         let due = self.with_writer(|writer| {
             Ok((writer.synced < target).then(|| (Arc::clone(&writer.file), writer.end)))
         });
@@ -211,7 +212,7 @@ impl Journal {
         &self,
         work: impl FnOnce(&mut Writer) -> io::Result<T>,
     ) -> io::Result<Option<T>> {
-        let mut writer = locked(&self.writer);
+        let mut writer = lock(&self.writer);
         let Some(writer) = writer.as_mut() else { return Ok(None) };
         if let Some(failure) = self.failure.get() {
             return Err(io::Error::other(failure.clone()));
@@ -230,7 +231,7 @@ impl Journal {
     }
 
     fn install(&self, next: Option<Writer>) {
-        let mut writer = locked(&self.writer);
+        let mut writer = lock(&self.writer);
         match &next {
             Some(next) => self.publish(next),
             None => self.counters.file_bytes.store(0, Ordering::Relaxed),
@@ -257,8 +258,4 @@ impl Journal {
             >= self.buffer_min_runs.load(Ordering::Relaxed) as u64
             && buffered + bytes <= self.buffer_bytes_max.load(Ordering::Relaxed)
     }
-}
-
-fn locked<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

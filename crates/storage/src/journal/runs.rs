@@ -12,7 +12,7 @@ use super::format::{APPEND_BYTES_MAX, BLOCK, Kind, Lsn, SegmentId};
 use super::replay::if_found;
 use super::segments::{Run, Runs, SegmentState};
 use super::writer::Payload;
-use super::{Journal, locked};
+use super::{Journal, lock};
 use crate::error::is_full;
 use crate::segment::name;
 
@@ -171,7 +171,7 @@ impl Journal {
     }
 
     pub(super) fn sync_segment(&self, state: &SegmentState, file: &dyn File) -> io::Result<()> {
-        let _only_sync = locked(&state.sync_lock);
+        let _only_sync = lock(&state.sync_lock);
         self.check_sync(file.sync_data())
     }
 

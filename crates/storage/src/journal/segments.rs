@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, We
 use world::File;
 
 use super::format::{Lsn, in_memory};
-use super::locked;
+use super::lock;
 
 /// The segment files that are open or have runs.
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(super) struct Segments {
 
 impl Segments {
     pub(super) fn get_or_create(self: &Arc<Self>, path: &Path) -> Arc<SegmentState> {
-        let mut by_path = locked(&self.by_path);
+        let mut by_path = lock(&self.by_path);
         let known = by_path.entry(path.to_owned()).or_default();
         known.upgrade().unwrap_or_else(|| {
             let state = Arc::new(SegmentState {
@@ -39,7 +39,7 @@ impl Segments {
 
     /// Returns the file at `path`, or those in the directory at `path`.
     pub(super) fn under(&self, path: &Path) -> Vec<Arc<SegmentState>> {
-        let by_path = locked(&self.by_path);
+        let by_path = lock(&self.by_path);
         let later = by_path.range::<Path, _>((Bound::Included(path), Bound::Unbounded));
         later
             .take_while(|(other, _)| other.starts_with(path))
@@ -53,7 +53,7 @@ impl Segments {
             let mut runs = state.runs();
             assert!(runs.open.is_empty(), "a replay must not write to the next file at this path");
             runs.has_lost_path = true;
-            locked(&self.by_path).remove(&state.path);
+            lock(&self.by_path).remove(&state.path);
         }
     }
 }
@@ -107,7 +107,7 @@ pub(super) struct SegmentState {
 
 impl SegmentState {
     pub(super) fn runs(&self) -> MutexGuard<'_, Runs> {
-        locked(&self.runs)
+        lock(&self.runs)
     }
 
     pub(super) fn buffer(&self) -> RwLockReadGuard<'_, Buffer> {
@@ -160,7 +160,7 @@ impl SegmentState {
 impl Drop for SegmentState {
     fn drop(&mut self) {
         self.truncate_buffer(0);
-        let mut by_path = locked(&self.segments.by_path);
+        let mut by_path = lock(&self.segments.by_path);
         if by_path.get(&self.path).is_some_and(|state| state.strong_count() == 0) {
             by_path.remove(&self.path);
         }

@@ -11,7 +11,7 @@ use world::{File, OpenMode};
 
 use super::format::{BLOCK, CHUNKS_MAX, HEADERS_BYTES, Header, Lsn, in_memory};
 use super::writer::Writer;
-use super::{Journal, locked};
+use super::{Journal, lock};
 use crate::error::is_full;
 
 /// The number of chunks that are kept free, and that are added at most at once.
@@ -41,7 +41,7 @@ impl JournalLimits {
 impl Journal {
     /// Whether it has a file that was created with limits like these.
     pub fn suits(&self, limits: JournalLimits) -> bool {
-        locked(&self.writer)
+        lock(&self.writer)
             .as_ref()
             .is_some_and(|writer| writer.header.chunk_bytes == limits.chunk_bytes())
     }
@@ -94,7 +94,7 @@ impl Journal {
     /// # Errors
     /// Fails if the file cannot be written. Unless the disk is full, that is fatal.
     pub fn make_room(&self, limits: JournalLimits, free_bytes: u64) -> io::Result<()> {
-        let _only_change = locked(&self.header_lock);
+        let _only_change = lock(&self.header_lock);
         if self.stats().runs == 0 {
             // Nothing else would sync the last entries, and damage to them would count until the next append.
             self.sync()?;
@@ -159,8 +159,8 @@ impl Journal {
     /// # Errors
     /// Fails if it cannot be deleted.
     pub fn remove(&self) -> io::Result<()> {
-        let _only_change = locked(&self.header_lock);
-        let _no_sync = locked(&self.sync_lock);
+        let _only_change = lock(&self.header_lock);
+        let _no_sync = lock(&self.sync_lock);
         assert!(!self.is_enabled() && self.stats().runs == 0, "the journal is drained");
         if self.exists() {
             self.install(None);

@@ -5,12 +5,13 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
 use tokio::runtime::Runtime;
 
 use super::{platform, shard_group};
+use crate::sync::lock;
 use crate::tasks::{Pool, ResourceUsage, ShardHandle, ShardMain, Tasks};
 
 /// The lowest thread limit of a pool. Machines with more cores get one thread per core.
@@ -139,12 +140,6 @@ struct Queue {
     closed: bool,
 }
 
-/// Locks `mutex`, ignoring poisoning. No code in this module panics while it holds one of these
-/// locks.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ThreadPool {
     fn new(name: &'static str, threads_max: usize, on_thread_start: fn()) -> Self {
         Self {
@@ -157,7 +152,7 @@ impl ThreadPool {
     }
 
     fn run(&self, work: Work) {
-        let mut queue = locked(&self.shared.queue);
+        let mut queue = lock(&self.shared.queue);
         if queue.pending.len() >= POOL_QUEUE_MAX {
             drop(queue);
             return work();
@@ -185,10 +180,10 @@ impl ThreadPool {
         };
         // Schema parsers recurse.
         match thread::Builder::new().name(name).stack_size(8 << 20).spawn(run) {
-            Ok(thread) => locked(&self.threads).push(thread),
+            Ok(thread) => lock(&self.threads).push(thread),
             Err(error) => {
                 tracing::error!(pool = self.name, "cannot start a pool thread: {error}");
-                let mut queue = locked(&self.shared.queue);
+                let mut queue = lock(&self.shared.queue);
                 queue.threads -= 1;
                 if queue.threads == 0 {
                     // The pool has no threads, so run the queued work on this one.
@@ -204,13 +199,13 @@ impl ThreadPool {
 impl Shared {
     /// Runs queued work until the pool is closed.
     fn run_worker(&self) {
-        let mut queue = locked(&self.queue);
+        let mut queue = lock(&self.queue);
         loop {
             if let Some(work) = queue.pending.pop_front() {
                 drop(queue);
                 // The caller learns of a panic when the result's sender is dropped.
                 let _ = catch_unwind(AssertUnwindSafe(work));
-                queue = locked(&self.queue);
+                queue = lock(&self.queue);
             } else if queue.closed {
                 return;
             } else {
@@ -224,9 +219,9 @@ impl Shared {
 
 impl Drop for ThreadPool {
     fn drop(&mut self) {
-        locked(&self.shared.queue).closed = true;
+        lock(&self.shared.queue).closed = true;
         self.shared.changed.notify_all();
-        let threads = std::mem::take(&mut *locked(&self.threads));
+        let threads = std::mem::take(&mut *lock(&self.threads));
         for thread in threads {
             // A pool thread may drop the last reference to the world, and cannot join itself.
             if thread.thread().id() != thread::current().id() {
@@ -273,7 +268,7 @@ mod tests {
         for _ in 0..POOL_THREADS_MIN {
             let gate = Arc::clone(&gate);
             // Each job blocks until `gate_tx` is dropped.
-            tasks.run(Pool::Files, Box::new(move || assert!(locked(&gate).recv().is_err())));
+            tasks.run(Pool::Files, Box::new(move || assert!(lock(&gate).recv().is_err())));
         }
         let (thread_id_tx, thread_id_rx) = mpsc::channel();
         for _ in 0..POOL_QUEUE_MAX + POOL_THREADS_MIN + 1 {

@@ -15,9 +15,10 @@ use tokio::sync::{OnceCell, oneshot};
 
 use crate::bucket::{Bucket, BucketError, Condition, Object, Upload, check_part_size};
 use crate::clock::LocalFuture;
+use crate::sync::lock;
 
 use super::clock::true_wall_ms;
-use super::host::{HostId, Process, locked};
+use super::host::{HostId, Process};
 use super::random::{SeededRng, digest};
 
 /// The time after which every earlier request has taken effect and appears in all listings.
@@ -111,11 +112,11 @@ impl Store {
     }
 
     pub(super) fn set_faults(&self, faults: BucketFaults) {
-        locked(&self.state).faults = faults;
+        lock(&self.state).faults = faults;
     }
 
     pub(super) fn fault_counts(&self) -> BTreeMap<&'static str, u64> {
-        locked(&self.state).fault_counts.clone()
+        lock(&self.state).fault_counts.clone()
     }
 
     pub(super) fn set_breakpoint(
@@ -124,7 +125,7 @@ impl Store {
         matches: fn(&str) -> bool,
     ) -> oneshot::Receiver<ResponseHold> {
         let (hit_tx, hit_rx) = oneshot::channel();
-        locked(&self.state).breakpoint = Some(Breakpoint { host, matches, hit_tx });
+        lock(&self.state).breakpoint = Some(Breakpoint { host, matches, hit_tx });
         hit_rx
     }
 
@@ -133,8 +134,7 @@ impl Store {
         let matches = |breakpoint: &mut Breakpoint| {
             breakpoint.host == host && (breakpoint.matches)(description)
         };
-        let Some(Breakpoint { hit_tx, .. }) = locked(&self.state).breakpoint.take_if(matches)
-        else {
+        let Some(Breakpoint { hit_tx, .. }) = lock(&self.state).breakpoint.take_if(matches) else {
             return;
         };
         let (release_tx, release_rx) = oneshot::channel();
@@ -233,7 +233,7 @@ impl SimulatedBucket {
         let (process, store) = (Arc::clone(&self.process), Arc::clone(&self.store));
         Box::pin(async move {
             let (request_delay, response_delay, outcome) = {
-                let state = &mut *locked(&store.state);
+                let state = &mut *lock(&store.state);
                 let latency = state.faults.latency.clone();
                 let mut half = || state.rng.duration(&latency) / 2;
                 (half(), half(), state.draw_outcome())
@@ -244,7 +244,7 @@ impl SimulatedBucket {
             wait(&process.core, request_delay).await;
             let unavailable = |reason: &str| Err(BucketError::Unavailable(reason.to_owned()));
             let result = {
-                let state = &mut *locked(&store.state);
+                let state = &mut *lock(&store.state);
                 let now = process.core.elapsed();
                 state.apply_delayed(now);
                 match outcome {

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use crate::disk::{BLOCK_BYTES, DirEntry, Disk, File, LockGuard, OpenMode, Space};
+use crate::sync::lock;
 
 use super::clock::true_wall_ms;
-use super::host::{Process, SimulationCore, locked};
+use super::host::{Process, SimulationCore};
 use super::random::{SeededRng, digest};
 use super::volume::{Inode, Volume};
 
@@ -60,13 +61,13 @@ impl Drive {
 
     /// Releases the locks of a process that has ended, and frees its unlinked files.
     pub(super) fn process_ended(&self) {
-        let mut state = locked(&self.state);
+        let mut state = lock(&self.state);
         state.locks.clear();
         state.volume.free_unlinked();
     }
 
     pub(super) fn lose_power(&self) {
-        let mut state = locked(&self.state);
+        let mut state = lock(&self.state);
         let DriveState { volume, rng, locks, boot_count, faults, .. } = &mut *state;
         volume.lose_power(rng);
         locks.clear();
@@ -110,7 +111,7 @@ fn run_traced<T>(
     if !process.is_alive() {
         return Err(io::Error::other("the process is dead"));
     }
-    let result = operation(&mut locked(&drive.state));
+    let result = operation(&mut lock(&drive.state));
     match &result {
         Ok(_) => process.record(format_args!("disk {description}")),
         Err(error) => process.record(format_args!("disk {description}: {error}")),
@@ -179,7 +180,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn exists(&self, path: &Path) -> bool {
-        self.process.is_alive() && locked(&self.drive.state).volume.find(path).is_some()
+        self.process.is_alive() && lock(&self.drive.state).volume.find(path).is_some()
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -227,7 +228,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn boot_id(&self, _path: &Path) -> Option<String> {
-        Some(format!("{}-boot-{}", self.process.name, locked(&self.drive.state).boot_count))
+        Some(format!("{}-boot-{}", self.process.name, lock(&self.drive.state).boot_count))
     }
 }
 
@@ -241,7 +242,7 @@ impl LockGuard for SimulatedLock {}
 
 impl Drop for SimulatedLock {
     fn drop(&mut self) {
-        let mut state = locked(&self.drive.state);
+        let mut state = lock(&self.drive.state);
         // A dead process's guard must not release its successor's lock.
         if state.locks.get(&self.inode) == Some(&self.run_id) {
             state.locks.remove(&self.inode);
@@ -357,7 +358,7 @@ impl File for SimulatedFile {
     }
 
     fn is_resident(&self, offset: u64, len: u64) -> bool {
-        let state = locked(&self.drive.state);
+        let state = lock(&self.drive.state);
         state.volume.len(self.inode).is_ok_and(|end| offset + len <= end)
             && state
                 .evicted
@@ -385,7 +386,7 @@ pub struct DiskControl {
 impl DiskControl {
     fn inject(&self, description: std::fmt::Arguments<'_>, change: impl FnOnce(&mut DriveState)) {
         self.core.record(&self.name, format_args!("fault: {description}"));
-        change(&mut locked(&self.drive.state));
+        change(&mut lock(&self.drive.state));
     }
 
     /// Sets the capacity of the volume. A value below the current usage makes it full.
@@ -430,7 +431,7 @@ impl DiskControl {
     /// Fails if the file or the byte does not exist.
     pub fn corrupt(&self, path: &Path, offset: u64, bit: u8) -> io::Result<()> {
         self.core.record(&self.name, format_args!("fault: rot {} @{offset}.{bit}", path.display()));
-        let mut state = locked(&self.drive.state);
+        let mut state = lock(&self.drive.state);
         let inode = state.volume.find(path).ok_or(io::ErrorKind::NotFound)?;
         state.evicted.insert((inode, offset));
         state.volume.corrupt(inode, offset, bit)
@@ -438,7 +439,7 @@ impl DiskControl {
 
     /// Loads all evicted pages into the page cache, as readahead may do.
     pub fn reload_evicted(&self) {
-        locked(&self.drive.state).evicted.clear();
+        lock(&self.drive.state).evicted.clear();
     }
 
     /// Returns the content of a file.
@@ -446,7 +447,7 @@ impl DiskControl {
     /// # Errors
     /// Fails if the file does not exist.
     pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let state = locked(&self.drive.state);
+        let state = lock(&self.drive.state);
         let inode = state.volume.find(path).ok_or(io::ErrorKind::NotFound)?;
         let mut bytes = vec![0; usize::try_from(state.volume.len(inode)?).unwrap_or(usize::MAX)];
         state.volume.read(inode, &mut bytes, 0)?;
@@ -455,7 +456,7 @@ impl DiskControl {
 
     /// Returns all files with their lengths, sorted by path.
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
-        let state = locked(&self.drive.state);
+        let state = lock(&self.drive.state);
         let mut files = Vec::new();
         let mut dirs = vec![PathBuf::from("/")];
         while let Some(path) = dirs.pop() {

@@ -2,13 +2,14 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::random::SeededRng;
 use super::trace::Trace;
+use crate::sync::lock;
 
 /// Identifies a host in a simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,12 +26,6 @@ impl HostId {
     }
 }
 
-/// Locks a mutex that only one thread uses. Poisoning is ignored, because the run reports the panic
-/// anyway.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The seed, virtual time and trace that all parts of a simulation share.
 pub(super) struct SimulationCore {
     pub(super) seed: u64,
@@ -45,32 +40,32 @@ impl SimulationCore {
 
     /// Starts virtual time, which is zero until then.
     pub(super) fn begin(&self) {
-        *locked(&self.start) = Some(Instant::now());
+        *lock(&self.start) = Some(Instant::now());
     }
 
     /// Stops virtual time permanently.
     pub(super) fn end(&self) {
-        *locked(&self.start) = None;
+        *lock(&self.start) = None;
     }
 
     /// Returns the virtual time since the simulation started.
     pub(super) fn elapsed(&self) -> Duration {
-        locked(&self.start).map_or(Duration::ZERO, |start| Instant::now().duration_since(start))
+        lock(&self.start).map_or(Duration::ZERO, |start| Instant::now().duration_since(start))
     }
 
     /// Returns the instant at which [`SimulationCore::elapsed`] equals `elapsed`.
     pub(super) fn instant(&self, elapsed: Duration) -> Instant {
-        let start = locked(&self.start).expect("timers are only used while the simulation runs");
+        let start = lock(&self.start).expect("timers are only used while the simulation runs");
         start.checked_add(elapsed).unwrap_or_else(|| start + Duration::from_secs(1 << 32))
     }
 
     pub(super) fn record(&self, source: &str, event: std::fmt::Arguments<'_>) {
         let time = self.elapsed();
-        locked(&self.trace).record(time, source, event);
+        lock(&self.trace).record(time, source, event);
     }
 
     pub(super) fn trace(&self) -> Trace {
-        locked(&self.trace).clone()
+        lock(&self.trace).clone()
     }
 }
 

@@ -19,8 +19,9 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use tokio::io::ReadBuf;
 
-use super::host::{HostId, locked};
+use super::host::HostId;
 use super::random::SeededRng;
+use crate::sync::lock;
 
 /// The maximum number of bytes in flight in one direction, which models the send and receive
 /// buffers together.
@@ -155,40 +156,39 @@ impl Network {
     pub(super) fn add_host(&self, name: Arc<str>) {
         let listening = BTreeMap::new();
         let host = Host { name, powered: true, listening, next_port: 40_000 };
-        locked(&self.state).hosts.push(host);
+        lock(&self.state).hosts.push(host);
     }
 
     pub(super) fn host_named(&self, name: &str) -> Option<HostId> {
-        let index = locked(&self.state).hosts.iter().position(|host| *host.name == *name)?;
+        let index = lock(&self.state).hosts.iter().position(|host| *host.name == *name)?;
         Some(HostId(u8::try_from(index).expect("the host count fits in u8")))
     }
 
     pub(super) fn host_at(&self, address: IpAddr) -> Option<HostId> {
-        let hosts =
-            u8::try_from(locked(&self.state).hosts.len()).expect("the host count fits in u8");
+        let hosts = u8::try_from(lock(&self.state).hosts.len()).expect("the host count fits in u8");
         (0..hosts).map(HostId).find(|host| host.address() == address)
     }
 
     pub(super) fn lookup_time(&self) -> Duration {
-        locked(&self.state).faults.lookup
+        lock(&self.state).faults.lookup
     }
 
     pub(super) fn set_faults(&self, faults: NetFaults) {
-        locked(&self.state).faults = faults;
+        lock(&self.state).faults = faults;
     }
 
     pub(super) fn delay(&self) -> Duration {
-        locked(&self.state).delay()
+        lock(&self.state).delay()
     }
 
     pub(super) fn block_link(&self, from: HostId, to: HostId) {
         if from != to {
-            locked(&self.state).blocked_links.insert((from, to));
+            lock(&self.state).blocked_links.insert((from, to));
         }
     }
 
     pub(super) fn heal(&self, from: HostId, to: HostId) {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         state.blocked_links.remove(&(from, to));
         for pipe in state.pipes.values_mut().filter(|pipe| pipe.from == from && pipe.to == to) {
             wake(&mut pipe.reader);
@@ -198,12 +198,12 @@ impl Network {
 
     /// Whether traffic from one host to another is blocked.
     pub(super) fn is_blocked(&self, from: HostId, to: HostId) -> bool {
-        locked(&self.state).blocked_links.contains(&(from, to))
+        lock(&self.state).blocked_links.contains(&(from, to))
     }
 
     /// Closes the sockets of a killed process, as its kernel would.
     pub(super) fn process_killed(&self, host: HostId, now: Duration) {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         state.hosts[host.index()].listening.clear();
         let outgoing: Vec<PipeId> = state.pipes_from(host);
         for id in outgoing {
@@ -216,7 +216,7 @@ impl Network {
 
     /// Records that the host has lost power. Its peers receive no close or reset.
     pub(super) fn power_lost(&self, host: HostId) {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let host_state = &mut state.hosts[host.index()];
         host_state.listening.clear();
         host_state.powered = false;
@@ -231,7 +231,7 @@ impl Network {
 
     /// Records that the host has power again. Bytes sent on its old connections trigger a reset.
     pub(super) fn power_restored(&self, host: HostId, now: Duration) {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         state.hosts[host.index()].powered = true;
         let stale_pipes: Vec<PipeId> = state
             .pipes
@@ -252,7 +252,7 @@ impl Network {
     // Listening and connecting.
 
     pub(super) fn listen(&self, host: HostId, port: u16) -> io::Result<u16> {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let host = &mut state.hosts[host.index()];
         let port = if port == 0 { host.free_port() } else { port };
         if host.listening.contains_key(&port) {
@@ -263,7 +263,7 @@ impl Network {
     }
 
     pub(super) fn unlisten(&self, host: HostId, port: u16, now: Duration) {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let Some(queue) = state.hosts[host.index()].listening.remove(&port) else { return };
         for endpoint in queue.backlog {
             state.close_endpoint(endpoint.send, now, true);
@@ -271,7 +271,7 @@ impl Network {
     }
 
     pub(super) fn poll_accept(&self, host: HostId, port: u16, cx: &Context<'_>) -> Poll<Endpoint> {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let queue = state.hosts[host.index()].listening.get_mut(&port);
         let queue = queue.expect("a live process's listener is registered until it is dropped");
         match queue.backlog.pop_front() {
@@ -284,7 +284,7 @@ impl Network {
     }
 
     pub(super) fn connect(&self, from: HostId, to: HostId, port: u16) -> ConnectResult {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let is_blocked =
             state.blocked_links.contains(&(from, to)) || state.blocked_links.contains(&(to, from));
         if is_blocked || !state.hosts[to.index()].powered {
@@ -322,7 +322,7 @@ impl Network {
         cx: &Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Result<Poll<()>, ReadError> {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let Some(pipe) = state.pipes.get_mut(&id) else {
             return Err(ReadError::Broken(io::ErrorKind::ConnectionReset));
         };
@@ -361,7 +361,7 @@ impl Network {
         cx: &Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let (Some(pipe), Some(reverse_pipe)) =
             (state.pipes.get(&id), state.pipes.get(&id.reverse()))
         else {
@@ -399,12 +399,12 @@ impl Network {
 
     /// Shuts down the sending side of a pipe.
     pub(super) fn shutdown(&self, id: PipeId, now: Duration) {
-        locked(&self.state).shutdown(id, now);
+        lock(&self.state).shutdown(id, now);
     }
 
     /// Closes the endpoint that sends on this pipe and reads the reverse one.
     pub(super) fn close(&self, send: PipeId, now: Duration) {
-        let state = &mut *locked(&self.state);
+        let state = &mut *lock(&self.state);
         let has_unread_bytes =
             state.pipes.get(&send.reverse()).is_some_and(|reverse_pipe| reverse_pipe.bytes > 0);
         state.close_endpoint(send, now, has_unread_bytes);

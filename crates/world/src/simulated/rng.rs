@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use crate::rng::Rng;
+use crate::sync::lock;
 
-use super::host::{Process, locked};
+use super::host::Process;
 use super::random::SeededRng;
 
 pub(super) struct SimulatedRng {
@@ -21,7 +22,7 @@ impl SimulatedRng {
 
 impl Rng for SimulatedRng {
     fn fill(&self, stream: &'static str, bytes: &mut [u8]) {
-        locked(&self.streams)
+        lock(&self.streams)
             .entry(stream)
             .or_insert_with(|| self.process.random(stream))
             .fill(bytes);

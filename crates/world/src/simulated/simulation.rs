@@ -15,12 +15,13 @@ use tokio::task::LocalSet;
 use crate::World;
 use crate::bucket::Bucket;
 use crate::clock::LocalFuture;
+use crate::sync::lock;
 use crate::tasks::spawn_local;
 
 use super::bucket::{BucketFaults, ResponseHold, SimulatedBucket, Store};
 use super::clock::SimulatedClock;
 use super::disk::{DiskControl, Drive, SimulatedDisk};
-use super::host::{HostId, Process, SimulationCore, locked};
+use super::host::{HostId, Process, SimulationCore};
 use super::net::SimulatedNet;
 use super::network::{NetFaults, Network};
 use super::random::SeededRng;
@@ -336,7 +337,7 @@ impl Simulation {
     /// Sets the latency of the host's blocking work.
     pub fn set_pool_latency(&self, host: HostId, latency: PoolLatency) {
         self.inner.core.record(&self.name(host), format_args!("fault: {latency:?}"));
-        self.with_host(host, |host| *locked(&host.latency) = latency);
+        self.with_host(host, |host| *lock(&host.latency) = latency);
     }
 
     // Network and bucket.

@@ -9,9 +9,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use crate::clock::LocalFuture;
+use crate::sync::lock;
 use crate::tasks::{Pool, ShardHandle, Tasks, spawn_local};
 
-use super::host::{Process, locked};
+use super::host::Process;
 use super::random::SeededRng;
 
 /// The ranges from which the delay of each pool job is drawn.
@@ -69,7 +70,7 @@ impl Tasks for SimulatedTasks {
 
     fn run(&self, pool: Pool, work: Box<dyn FnOnce() + Send>) {
         let latency = {
-            let latency = locked(&self.latency);
+            let latency = lock(&self.latency);
             let range = match pool {
                 Pool::Flush | Pool::Journal => &latency.flush,
                 Pool::Read | Pool::Write | Pool::DirectWrite | Pool::Schemas | Pool::Codecs => {
@@ -77,7 +78,7 @@ impl Tasks for SimulatedTasks {
                 }
                 Pool::Files | Pool::Clean => &latency.files,
             };
-            locked(&self.rng).duration(range)
+            lock(&self.rng).duration(range)
         };
         let deadline = self.process.core.instant(self.process.core.elapsed() + latency);
         spawn_local(async move {

@@ -76,10 +76,9 @@ impl Kubernetes {
             let stream = self.world.net.connect(address, HTTP_PORT).await?;
             client::http::get(stream, &pods::bracketed(address), "/security").await
         };
-        let response = tokio::select! {
-            biased;
-            response = fetch => response.map_err(|error| error.to_string()),
-            () = self.world.clock.sleep(REPORT_TIMEOUT) => Err("the request timed out".to_owned()),
+        let response = match self.world.clock.timeout(REPORT_TIMEOUT, fetch).await {
+            Some(result) => result.map_err(|error| error.to_string()),
+            None => Err("the request timed out".to_owned()),
         };
         let response = response.map_err(ReportError::Failed)?;
         match response.status().as_u16() {
