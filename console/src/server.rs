@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::net::IpAddr;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +10,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{COOKIE, HeaderValue};
-use hyper::server::conn::http1;
 use hyper::{Method, StatusCode};
-use hyper_util::rt::TokioIo;
 use tokio::sync::Semaphore;
 use world::tasks::spawn_local;
 use world::{Listener, World};
@@ -53,35 +50,23 @@ pub async fn serve(
     world: World,
     options: Options,
     environment: Environment,
-    mut listener: Box<dyn Listener>,
+    listener: Box<dyn Listener>,
 ) {
     let console = Rc::new(Console::new(world.clone(), options, environment));
     let (connections, bodies) =
         (Arc::new(Semaphore::new(CONNECTIONS_MAX)), Rc::new(Semaphore::new(ALL_BODIES_BYTES)));
-    let accept = async {
-        loop {
-            let permit = Arc::clone(&connections).acquire_owned().await;
-            match std::future::poll_fn(|cx| listener.poll_accept(cx)).await {
-                Ok(incoming) => {
-                    let (console, bodies) = (Rc::clone(&console), Rc::clone(&bodies));
-                    spawn_local(async move {
-                        let (_, base_path) = console.options.public_parts().unwrap_or_default();
-                        http::BASE_PATH
-                            .scope(
-                                base_path.to_owned(),
-                                serve_connection(&console, &bodies, incoming),
-                            )
-                            .await;
-                        drop(permit);
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "the console cannot accept a connection");
-                    world.clock.sleep(Duration::from_secs(1)).await;
-                }
-            }
-        }
+    let admit = async |incoming| {
+        let permit = Arc::clone(&connections).acquire_owned().await;
+        let console = Rc::clone(&console);
+        let bodies = Rc::clone(&bodies);
+        spawn_local(async move {
+            let (_, base_path) = console.options.public_parts().unwrap_or_default();
+            let connection = serve_connection(&console, &bodies, incoming);
+            http::BASE_PATH.scope(base_path.to_owned(), connection).await;
+            drop(permit);
+        });
     };
+    let accept = world::net::accept(listener, &*world.clock, admit);
     let sweep = async {
         loop {
             world.clock.sleep(SWEEP_INTERVAL).await;
@@ -148,22 +133,19 @@ async fn serve_connection(
         };
         Ok::<_, std::convert::Infallible>(response.map(|body| body.map_frame(on_frame)))
     });
-    let mut options = http1::Builder::new();
-    options.auto_date_header(false).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
-    // Otherwise each connection would copy its responses, outside the budget for them.
-    options.writev(true);
-    let mut connection = pin!(options.serve_connection(TokioIo::new(stream), service));
     let timeout = || match Arc::strong_count(&unsent) > 1 && console.memory.is_full() {
         true => STALL_TIMEOUT,
         false => IDLE_TIMEOUT,
     };
-    while clock.tick() < active_at.get() + timeout() {
-        tokio::select! {
-            biased;
-            _ = &mut connection => return,
-            () = clock.sleep(STALL_TIMEOUT / 3) => {}
+    let timed_out = async {
+        while clock.tick() < active_at.get() + timeout() {
+            clock.sleep(STALL_TIMEOUT / 3).await;
+            // The connection goes first, in case this thread was the one that stalled.
+            tokio::task::yield_now().await;
         }
-    }
+    };
+    let options = http1::server::Options { head_bytes_max: HEAD_BYTES_MAX, sends_date: false };
+    http1::server::serve(stream, options, service, timed_out).await;
 }
 
 async fn respond(

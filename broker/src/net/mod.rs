@@ -5,7 +5,6 @@ mod connection;
 mod connection_quotas;
 mod frame_buffers;
 mod frames;
-mod listener;
 mod next_request;
 mod output;
 
@@ -15,5 +14,4 @@ pub(crate) use connection::{
 pub(crate) use connection_quotas::{ConnectionQuotas, RejectReason};
 pub(crate) use frame_buffers::FrameBuffers;
 pub(crate) use frames::FrameError;
-pub(crate) use listener::accept;
 pub(crate) use next_request::NextRequest;

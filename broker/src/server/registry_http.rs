@@ -1,6 +1,6 @@
 //! The schema registry's HTTP port. It uses the certificates and the authentication of one Kafka listener.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use config::{BrokerConfig, ConfigError};
 use http_body_util::BodyExt;
+use http1::server::{IdleTimer, Options};
 use hyper::body::{Body, Incoming};
 use hyper::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE,
 };
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
 use schemas::registry::{ApiError, Request, Response};
 use tokio::sync::mpsc;
 use world::World;
+use world::net::accept;
 use world::tasks::spawn_local;
 
 use super::listeners::bind_optional;
 use super::socket_server::limit_rate;
 use super::{StartError, authentication};
 use crate::memory::{MemoryBudget, Reservation};
-use crate::net::{CloseReason, ConnectionQuotas, accept, until_true};
+use crate::net::{CloseReason, ConnectionQuotas, until_true};
 use crate::registry::Registry;
 use crate::security::{Listener, Sasl, Security, Session};
 
@@ -32,7 +32,7 @@ const CONNECTIONS_MAX: usize = 4096;
 /// The memory limit for the request and response bodies of all connections. Further requests get
 /// status 503.
 const BODIES_BYTES_MAX: usize = 32 << 20;
-const HEAD_BYTES_MAX: usize = 16 << 10;
+const OPTIONS: Options = Options { head_bytes_max: 16 << 10, sends_date: false };
 /// A connection is closed if it completes no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -155,14 +155,14 @@ impl Accepted {
             }
             let connection = Connection {
                 session: Session::new(Arc::clone(&listener), incoming.peer()),
-                deadline: Cell::new(node.now().tick + delay + login_timeout),
+                idle: IdleTimer::new(&node.world.clock, delay + login_timeout),
                 authorization: RefCell::default(),
                 server: Rc::clone(&server),
             };
             spawn_local(async move {
                 tokio::select! {
                     biased;
-                    () = connection.timed_out() => {}
+                    () = connection.idle.expired() => {}
                     _ = Box::pin(connection.run(incoming, delay)) => {}
                 }
             });
@@ -173,7 +173,7 @@ impl Accepted {
 struct Connection {
     server: Rc<Server>,
     session: Session,
-    deadline: Cell<Duration>,
+    idle: IdleTimer,
     /// The header that the session logged in with, so that a password is hashed once per connection.
     authorization: RefCell<Option<HeaderValue>>,
 }
@@ -194,13 +194,6 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    async fn timed_out(&self) {
-        let clock = &self.server.registry.node.world.clock;
-        while clock.tick() < self.deadline.get() {
-            clock.sleep_until(self.deadline.get()).await;
-        }
-    }
-
     async fn run(
         &self,
         incoming: Box<dyn world::Incoming>,
@@ -235,13 +228,9 @@ impl Connection {
                 reservation,
             ))))
         });
-        let mut options = http1::Builder::new();
-        options.auto_date_header(false).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
-        tokio::select! {
-            biased;
-            end = authentication::revocation(node, session, &mut transport) => Err(end),
-            _ = options.serve_connection(TokioIo::new(stream), service) => Ok(()),
-        }
+        let revoked = authentication::revocation(node, session, &mut transport);
+        http1::server::serve(stream, OPTIONS, service, revoked).await;
+        Ok(())
     }
 
     async fn respond(
@@ -252,7 +241,7 @@ impl Connection {
         let (Server { registry, bodies, .. }, (head, mut incoming)) =
             (&*self.server, request.into_parts());
         self.authenticate(head.headers.get(AUTHORIZATION)).await?;
-        self.deadline.set(registry.node.now().tick + IDLE_TIMEOUT);
+        self.idle.restart(IDLE_TIMEOUT);
         // Reject other content types: a web page can send them without a CORS preflight.
         let media_type = head
             .headers

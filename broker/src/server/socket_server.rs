@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use config::BrokerConfig;
 use wire::ApiKey;
 use world::Incoming;
+use world::net::accept;
 use world::tasks::spawn_local;
 
 use super::authentication::{self, LOGIN_BYTES_MAX, Transport};
@@ -16,8 +17,7 @@ use crate::api::{self, Apis, BETWEEN_BROKERS, ConnectionContext};
 use crate::controller::{ActiveController, connection_lost};
 use crate::memory::{MemoryBudget, MemoryPool, request_budget, response_budget};
 use crate::net::{
-    self, AcceptedConnection, ConnectionQuotas, Limits, Migration, RejectReason, accept, serve,
-    until_true,
+    self, AcceptedConnection, ConnectionQuotas, Limits, Migration, RejectReason, serve, until_true,
 };
 use crate::node::Node;
 use crate::router::{Job, Router};

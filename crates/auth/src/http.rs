@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Limited};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
-use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
+use http1::client::header::{AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
+use http1::client::{Connection, Request, Uri};
 use world::tasks::blocking;
 use world::{Pool, World};
 
@@ -140,29 +138,18 @@ async fn request(
             .body(form)
         }
     };
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(Error::new)?;
-    let exchange = async {
-        let response =
-            sender.send_request(request.map_err(Error::new)?).await.map_err(Error::new)?;
-        let status = response.status();
-        let location = response.headers().get(LOCATION).and_then(|it| it.to_str().ok());
-        if let Some(location) = location.filter(|_| is_get && status.is_redirection()) {
-            return Ok(HttpResponse::Redirect(location.to_owned()));
-        }
-        let body =
-            Limited::new(response.into_body(), BYTES_MAX).collect().await.map_err(Error::new)?;
-        let body = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-        if !status.is_success() {
-            return Err(Error::new(format!("HTTP status {status}{}", oauth_error(&body))));
-        }
-        Ok(HttpResponse::Body(body))
-    };
-    tokio::select! {
-        biased;
-        result = exchange => result,
-        Err(error) = connection => Err(Error::new(error)),
+    let mut connection =
+        Connection::open(stream).await.map_err(Error::new)?.with_body_limit(BYTES_MAX);
+    let response = connection.send(request.map_err(Error::new)?).await.map_err(Error::new)?;
+    let status = response.status();
+    let location = response.headers().get(LOCATION).and_then(|it| it.to_str().ok());
+    if let Some(location) = location.filter(|_| is_get && status.is_redirection()) {
+        return Ok(HttpResponse::Redirect(location.to_owned()));
     }
+    if !status.is_success() {
+        return Err(Error::new(format!("HTTP status {status}{}", oauth_error(response.body()))));
+    }
+    Ok(HttpResponse::Body(response.into_body()))
 }
 
 /// The cause in an error response of RFC 6749, if the body is one.

@@ -1,13 +1,15 @@
 //! The network interface: ordered byte streams. They are polled, so that no future is boxed per
 //! read or write.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::clock::LocalFuture;
+use crate::clock::{Clock, LocalFuture};
 use crate::disk::File;
 
 /// An ordered, reliable byte stream. TLS can wrap it like a socket, and any shard can use it.
@@ -72,4 +74,24 @@ pub trait Net: Send + Sync {
     }
     /// Connects to `host:port`. The name is resolved on every call and never cached.
     fn connect(&self, host: &str, port: u16) -> LocalFuture<io::Result<Box<dyn Stream>>>;
+}
+
+/// Accepts connections forever. `dispatch` starts to serve each, or rejects it by dropping it.
+pub async fn accept(
+    mut listener: Box<dyn Listener>,
+    clock: &dyn Clock,
+    mut dispatch: impl AsyncFnMut(Box<dyn Incoming>),
+) {
+    /// The delay after a failed accept, such as from a lack of file descriptors, to avoid a busy
+    /// loop.
+    const ERROR_BACKOFF: Duration = Duration::from_millis(100);
+    loop {
+        match poll_fn(|cx| listener.poll_accept(cx)).await {
+            Ok(incoming) => dispatch(incoming).await,
+            Err(error) => {
+                tracing::warn!(%error, address = %listener.local(), "cannot accept a connection");
+                clock.sleep(ERROR_BACKOFF).await;
+            }
+        }
+    }
 }

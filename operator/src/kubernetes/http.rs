@@ -1,7 +1,5 @@
 //! The operator's read-only HTTP endpoints on port 9644: `/livez`, `/readyz` and `/metrics`.
 
-use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,14 +8,16 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
-use tokio::net::TcpListener;
+use hyper_util::service::TowerToHyperService;
 use tokio::sync::{mpsc, oneshot};
-use world::Clock;
+use world::{Clock, Listener};
 
 use super::metrics::MetricSources;
 
 /// How often the readiness flag is refreshed.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of connections that can wait to be accepted.
+pub(super) const BACKLOG: i32 = 128;
 /// The number of scrapes that can be queued. Further ones wait.
 const MAX_QUEUED_SCRAPES: usize = 4;
 
@@ -55,19 +55,8 @@ pub(super) fn bridge(
     (state, responder)
 }
 
-/// Listens on `address`. `0.0.0.0` means all addresses, including IPv6 ones if the host supports
-/// them.
-pub(super) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    if address.ip() == Ipv4Addr::UNSPECIFIED
-        && let Ok(dual_stack) = TcpListener::bind((Ipv6Addr::UNSPECIFIED, address.port())).await
-    {
-        return Ok(dual_stack);
-    }
-    TcpListener::bind(address).await
-}
-
 /// Serves the endpoints forever.
-pub(super) async fn serve(listener: TcpListener, state: ServerState) {
+pub(super) async fn serve(listener: Box<dyn Listener>, state: ServerState, clock: Arc<dyn Clock>) {
     let ServerState { is_ready, scrape_tx } = state;
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
@@ -88,30 +77,5 @@ pub(super) async fn serve(listener: TcpListener, state: ServerState) {
                 reply.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))
             }),
         );
-    if let Err(error) = axum::serve(listener, router).await {
-        tracing::error!(%error, "the HTTP listener failed");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::{IpAddr, TcpListener, TcpStream};
-
-    use super::{Ipv4Addr, Ipv6Addr, listen};
-
-    #[test]
-    fn unspecified_address_accepts_ipv4_and_ipv6() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-        let runtime = runtime.expect("the runtime starts");
-        let bind = listen((Ipv4Addr::UNSPECIFIED, 0).into());
-        let listener = runtime.block_on(bind).expect("the listener binds");
-        let port = listener.local_addr().expect("the listener has an address").port();
-        for host in [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)] {
-            if TcpListener::bind((host, 0)).is_err() {
-                println!("this host does not have {host}");
-                continue;
-            }
-            TcpStream::connect((host, port)).expect("the listener accepts connections");
-        }
-    }
+    http1::probes::serve(listener, TowerToHyperService::new(router), clock).await;
 }

@@ -49,8 +49,8 @@ pub enum RunError {
     #[error("cannot connect to a Kubernetes API server: {0}")]
     Connect(String),
     /// The address for probes and metrics cannot be bound.
-    #[error("cannot listen on {0}: {1}")]
-    Listen(std::net::SocketAddr, std::io::Error),
+    #[error(transparent)]
+    Listen(std::io::Error),
 }
 
 /// Returns the scope of each watch: single namespaces, or one `None` for all.
@@ -154,13 +154,12 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         })
     });
     if let Some(address) = options.http {
-        let listener = http::listen(address).await;
-        let listener = listener.map_err(|error| RunError::Listen(address, error))?;
+        let listener = world.net.listen(address, http::BACKLOG).map_err(RunError::Listen)?;
         let (kubernetes, triggers, leadership) =
             (kubernetes.clone(), triggers.clone(), leadership.clone());
         let sources = MetricSources { kubernetes, triggers, leadership, requests, watches };
         let (state, responder) = http::bridge(sources, world.clock.clone());
-        tasks.push(spawn_local(http::serve(listener, state)));
+        tasks.push(spawn_local(http::serve(listener, state, world.clock.clone())));
         tasks.push(spawn_local(responder));
     }
     tracing::info!(namespaces = ?options.namespaces, "operator started");

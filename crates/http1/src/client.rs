@@ -7,11 +7,11 @@ use std::pin::pin;
 use http_body_util::{BodyExt, Limited};
 use hyper::client::conn::http1;
 use hyper::header::HOST;
-pub use hyper::{Request, Response};
+pub use hyper::{Request, Response, Uri, header};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// The largest response body that is read.
+/// The largest response body that is read by default.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// Sends a GET request for `path`.
@@ -40,23 +40,31 @@ pub async fn send(
 }
 
 /// An HTTP/1.1 connection for one request at a time.
-pub(crate) struct Connection<S: AsyncRead + AsyncWrite> {
+pub struct Connection<S: AsyncRead + AsyncWrite> {
     sender: http1::SendRequest<String>,
     /// `None` once the connection has ended.
     driver: Option<http1::Connection<TokioIo<S>, String>>,
     is_used: bool,
+    body_bytes_max: usize,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    pub(crate) async fn open(stream: S) -> io::Result<Self> {
+    /// Starts HTTP on `stream`.
+    pub async fn open(stream: S) -> io::Result<Self> {
         let (sender, driver) =
             http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        Ok(Self { sender, driver: Some(driver), is_used: false })
+        Ok(Self { sender, driver: Some(driver), is_used: false, body_bytes_max: BODY_BYTES_MAX })
+    }
+
+    /// Sets the size of the largest response body that is read.
+    #[must_use]
+    pub fn with_body_limit(self, body_bytes_max: usize) -> Self {
+        Self { body_bytes_max, ..self }
     }
 
     /// As [`send`]. The connection must not be used after an error or a cancellation.
-    pub(crate) async fn send(&mut self, request: Request<String>) -> io::Result<Response<String>> {
-        let Self { sender, driver, is_used } = self;
+    pub async fn send(&mut self, request: Request<String>) -> io::Result<Response<String>> {
+        let Self { sender, driver, is_used, body_bytes_max } = self;
         let mut running = driver.take().ok_or(io::ErrorKind::NotConnected)?;
         let mut exchange = pin!(async {
             if std::mem::replace(is_used, true) {
@@ -65,7 +73,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let (head, body) =
                 sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
             let body =
-                Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+                Limited::new(body, *body_bytes_max).collect().await.map_err(io::Error::other)?;
             Ok(Response::from_parts(head, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
         });
         tokio::select! {
