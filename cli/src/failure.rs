@@ -11,18 +11,19 @@ use std::io;
 use std::process::ExitCode;
 
 use client::admin::schemas::RegistryError;
+use error_report::ErrorReport;
 
 /// The reason why a command failed.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
-    message: String,
-    hint: Option<String>,
-    kind: Kind,
-}
+pub(crate) struct Failure(ErrorReport<Kind>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(crate) enum Kind {
     Failed,
+    /// Kubernetes lacks the CRD of a kind.
+    MissingCrd,
+    /// A broker has failed for a reason other than its settings.
+    BrokerFailed,
     Usage,
     /// The reader closed the output. This is not reported as a failure.
     OutputClosed,
@@ -31,49 +32,47 @@ enum Kind {
 impl Failure {
     /// Returns a runtime failure, with exit code 1.
     pub(crate) fn new(message: impl fmt::Display) -> Self {
-        // Errors from other crates include their hint in the message.
-        let text = message.to_string();
-        match text.split_once("; hint: ") {
-            Some((message, hint)) => Self::failed(message).hint(hint),
-            None => Self::failed(&text),
-        }
+        Self::of_kind(Kind::Failed, message)
     }
 
-    fn failed(message: &str) -> Self {
-        Self { message: message.to_owned(), hint: None, kind: Kind::Failed }
+    pub(crate) fn of_kind(kind: Kind, message: impl fmt::Display) -> Self {
+        Self(ErrorReport::new(kind, message))
     }
 
     /// Returns a usage error, with exit code 2.
     pub(crate) fn usage(message: impl fmt::Display) -> Self {
-        Self { kind: Kind::Usage, ..Self::new(message) }
+        Self::of_kind(Kind::Usage, message)
     }
 
     /// Sets the hint.
     #[must_use]
-    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
-        self.hint = Some(hint.into());
-        self
+    pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
+        Self(self.0.with_hint(hint))
     }
 
     /// Sets the hint, unless there already is one.
     #[must_use]
     pub(crate) fn or_hint(self, hint: &str) -> Self {
-        if self.hint.is_some() { self } else { self.hint(hint) }
+        Self(self.0.or_hint(hint))
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.0.kind
     }
 
     /// Returns the message without the hint.
     pub(crate) fn message(&self) -> &str {
-        &self.message
+        &self.0.message
     }
 
     /// Whether the command ends without an error message.
     pub(crate) fn is_silent(&self) -> bool {
-        self.kind == Kind::OutputClosed
+        self.kind() == Kind::OutputClosed
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {
-        match self.kind {
-            Kind::Failed => ExitCode::from(1),
+        match self.kind() {
+            Kind::Failed | Kind::MissingCrd | Kind::BrokerFailed => ExitCode::from(1),
             Kind::Usage => ExitCode::from(2),
             Kind::OutputClosed => ExitCode::SUCCESS,
         }
@@ -82,8 +81,8 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}", self.message)?;
-        match &self.hint {
+        write!(f, "error: {}", self.message())?;
+        match &self.0.hint {
             Some(hint) => write!(f, "\nhint: {hint}"),
             None => Ok(()),
         }
@@ -128,7 +127,7 @@ impl From<records::Error> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
-            return Self { kind: Kind::OutputClosed, ..Self::failed("the output was closed") };
+            return Self::of_kind(Kind::OutputClosed, "the output was closed");
         }
         Self::new(format!("cannot write the output: {error}"))
     }
@@ -145,8 +144,21 @@ mod tests {
     }
 
     #[test]
+    fn the_error_code_of_a_broker_is_not_part_of_its_hint() {
+        let failure = Failure::from(client::Error::Refused {
+            context: "orders-0".to_owned(),
+            code: wire::ErrorCode::PolicyViolation,
+            message: Some("it is mirrored; hint: cut over".to_owned()),
+        });
+        assert_eq!(
+            failure.to_string(),
+            "error: orders-0: it is mirrored (POLICY_VIOLATION)\nhint: cut over"
+        );
+    }
+
+    #[test]
     fn broken_pipe_is_not_a_failure() {
         let failure = Failure::from(io::Error::from(io::ErrorKind::BrokenPipe));
-        assert_eq!(failure.kind, Kind::OutputClosed);
+        assert_eq!(failure.kind(), Kind::OutputClosed);
     }
 }

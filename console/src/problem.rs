@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use client::admin::schemas::RegistryError;
+use error_report::ErrorReport;
 use hyper::StatusCode;
 use wire::ErrorCode;
 
@@ -18,10 +19,8 @@ pub(crate) struct Problem {
 impl Problem {
     /// Errors of other crates have their hint in the message.
     pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
-        let text = message.to_string();
-        let (message, hint) =
-            text.split_once("; hint: ").map_or((&*text, None), |(it, hint)| (it, Some(hint)));
-        Self { status, message: message.to_owned(), hint: hint.map(str::to_owned) }
+        let ErrorReport { message, hint, .. } = ErrorReport::parse(message);
+        Self { status, message, hint }
     }
 
     pub(crate) fn invalid(message: impl Display) -> Self {

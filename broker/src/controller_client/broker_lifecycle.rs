@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use engine::Now;
 use engine::metadata::SupportedFeature;
+use error_report::ErrorReport;
 use tokio::sync::Notify;
 use wire::broker_registration::request as registration;
 use wire::{
@@ -194,11 +195,10 @@ pub(crate) async fn register(
                         why = reason,
                         "the controller rejected this broker's registration; retrying"
                     );
-                    lifecycle
-                        .node
-                        .lifecycle
-                        .not_ready
-                        .set(format!("not registered: {reason} ({name})"));
+                    lifecycle.node.lifecycle.not_ready.set(format!(
+                        "not registered: {}",
+                        ErrorReport::parse(&reason).with_detail(name)
+                    ));
                 }
             }
             Err(error) => tracing::debug!(%error, "cannot register yet"),

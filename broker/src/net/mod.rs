@@ -1,4 +1,4 @@
-//! The network layer: accepting connections, framing and ordered pipelining. It does not interpret
+//! The network layer: connection limits, framing and ordered pipelining. It does not interpret
 //! requests.
 
 mod connection;

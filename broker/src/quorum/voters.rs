@@ -29,8 +29,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a configured voter asks to be added.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The error message that is expected when several nodes ask to become voters at once.
-const IN_PROGRESS: &str = "another voter change is in progress";
+/// Refusals are expected for this long, because nodes that ask at once are added one at a time.
+const JOIN_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// The name of a marker file that exists from a node's first request to be added until it is a
 /// voter.
 const JOINING_MARKER: &str = "quorum.enlisting";
@@ -57,6 +57,8 @@ pub(crate) enum VoterError {
     DirectoryMismatch(BrokerId),
     #[error("timed out waiting for a majority of voters; the change may still take effect")]
     TimedOut,
+    #[error("another voter change is in progress")]
+    InProgress,
     #[error("{0}")]
     Raft(String),
 }
@@ -70,7 +72,7 @@ impl KafkaCode for VoterError {
             Self::DirectoryMismatch(_) => ErrorCode::InvalidVoterKey,
             Self::LastVoter(_) => ErrorCode::InvalidRequest,
             Self::Unreachable { .. } | Self::TimedOut => ErrorCode::RequestTimedOut,
-            Self::Raft(_) => ErrorCode::UnknownServerError,
+            Self::InProgress | Self::Raft(_) => ErrorCode::UnknownServerError,
         }
     }
 }
@@ -179,7 +181,7 @@ async fn await_change<T>(
         )) => Err(VoterError::NotController { leader: forward.leader_id.map(broker_id_of) }),
         Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),
-        ))) => Err(VoterError::Raft(IN_PROGRESS.to_owned())),
+        ))) => Err(VoterError::InProgress),
         Err(error) => Err(VoterError::Raft(error.to_string())),
     }
 }
@@ -286,6 +288,7 @@ fn join_status(
 pub(super) async fn join_as_voter(core: Core) {
     let Some((host, port)) = core.voters.get(&core.identity.id()).cloned() else { return };
     let (disk, marker) = (&core.world.disk, core.lineage_store.dir().join(JOINING_MARKER));
+    let mut first_attempt_at = None;
     let mut last_error = String::new();
     loop {
         core.world.clock.sleep(JOIN_RETRY_INTERVAL).await;
@@ -301,6 +304,7 @@ pub(super) async fn join_as_voter(core: Core) {
             JoinStatus::Joining => {}
         }
         let Some(leader) = core.leader() else { continue };
+        let warn_at = *first_attempt_at.get_or_insert(core.world.clock.tick()) + JOIN_WARNING_DELAY;
         let attempt = async {
             if !has_marker {
                 let (disk, marker) = (Arc::clone(disk), marker.clone());
@@ -312,7 +316,7 @@ pub(super) async fn join_as_voter(core: Core) {
         };
         match attempt.await {
             Ok(()) => break,
-            Err(reason) if reason == last_error || reason.ends_with(IN_PROGRESS) => {}
+            Err(reason) if reason == last_error || core.world.clock.tick() < warn_at => {}
             Err(reason) => {
                 tracing::warn!(
                     why = %reason,

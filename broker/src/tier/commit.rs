@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use engine::tier::ManifestPointer;
+use error_report::ErrorReport;
 use wire::{CommitTierRequest, ErrorCode, Uuid};
 
 use crate::controller_client::ControllerChannel;
@@ -23,7 +24,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) enum ManifestCommitError {
     /// The controller rejected the commit, for example because the leader or the pointer has
     /// changed.
-    #[error("the controller rejected the manifest commit: {reason} ({})", code.name())]
+    #[error("the controller rejected the manifest commit: {}", ErrorReport::parse(reason).with_detail(code.name()))]
     Rejected { code: ErrorCode, reason: String },
     /// The commit may still take effect. The metadata is authoritative.
     #[error("no response from the controller; the manifest may or may not be committed")]

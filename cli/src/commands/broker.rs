@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use broker::Broker;
+use broker::StartError;
 use config::kafka_env::KafkaEnvironment;
 use config::{Properties, Settings};
 use operator::cluster::render::FENCED;
+use operator::platform::BrokerExit;
 use world::World;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Kind};
 use crate::{environment, logging, session, user_file};
 
 /// How often a fenced broker checks whether it is still fenced.
@@ -43,6 +45,37 @@ pub(crate) struct BrokerArgs {
 
 /// Runs the broker until it receives a shutdown signal or fails.
 pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
+    let result = serve(args);
+    if let Err(failure) = &result
+        && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
+    {
+        let exit = match failure.kind() {
+            Kind::BrokerFailed => BrokerExit::Failed,
+            _ => BrokerExit::InvalidConfig,
+        };
+        crate::output::note(exit.log_line());
+    }
+    result
+}
+
+fn start_failure(error: StartError) -> Failure {
+    match error {
+        StartError::DataDir(_)
+        | StartError::Metadata(_)
+        | StartError::Logs(_)
+        | StartError::BrokerEpoch(_)
+        | StartError::Shard => Failure::of_kind(Kind::BrokerFailed, error),
+        StartError::Bucket(_)
+        | StartError::Listen { .. }
+        | StartError::Config(_)
+        | StartError::Security(_)
+        | StartError::NotAnAddress(_)
+        | StartError::ClusterId
+        | StartError::ShorterRetention { .. } => Failure::new(error),
+    }
+}
+
+fn serve(args: &BrokerArgs) -> Result<(), Failure> {
     let world = session::world();
     let Some(variables) = wait_for_variables(args, &world)? else { return Ok(()) };
     let (settings, is_fenced) = read_settings(args, &variables)?;
@@ -64,7 +97,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
                 logging::announce("stopped during startup");
                 return Ok(());
             }
-            launched = session::launch_broker(&world, settings) => launched.map_err(Failure::new)?,
+            launched = session::launch_broker(&world, settings) => launched.map_err(start_failure)?,
         };
         let announce_addresses = async {
             running.wait_until_serving().await;
@@ -86,7 +119,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             result = shutdown => result?,
             error = running.failed() => {
                 let hint = "free space in log.dirs or replace the disk, then restart the broker";
-                return Err(Failure::new(error).or_hint(hint));
+                return Err(Failure::of_kind(Kind::BrokerFailed, error).or_hint(hint));
             }
             () = announce_addresses => {}
         }
@@ -102,7 +135,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             }
         }
         running.stop().await.map_err(|error| {
-            Failure::new(format!("unclean shutdown: {error}"))
+            Failure::of_kind(Kind::BrokerFailed, format!("unclean shutdown: {error}"))
                 .hint("the next start runs log recovery and takes longer")
         })
     })

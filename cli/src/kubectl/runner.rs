@@ -8,7 +8,7 @@ use crds::Kind;
 use operator::cluster::render::CLUSTER_LABEL;
 use serde_json::{Value, json};
 
-use crate::failure::Failure;
+use crate::failure::{self, Failure};
 
 /// The flags that select a Cluster.
 #[derive(Debug, clap::Args)]
@@ -161,11 +161,11 @@ impl Kubectl {
             return Ok(output.stdout);
         }
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        let hint = if stderr.contains("the server doesn't have a resource type") {
-            "the Klamm CRDs are missing; install the klamm-crds chart"
-        } else {
-            "this error comes from kubectl; check your context, namespace and permissions"
-        };
+        if stderr.contains("the server doesn't have a resource type") {
+            let hint = "the Klamm CRDs are missing; install the klamm-crds chart";
+            return Err(Failure::of_kind(failure::Kind::MissingCrd, stderr).hint(hint));
+        }
+        let hint = "this error comes from kubectl; check your context, namespace and permissions";
         Err(Failure::new(stderr).hint(hint))
     }
 
@@ -238,7 +238,7 @@ impl Kubectl {
                     // Nothing in the Cluster tells whether its operator predates these kinds.
                     Err(failure)
                         if matches!(kind, Kind::Mirror | Kind::Connect)
-                            && failure.message().contains("resource type") =>
+                            && failure.kind() == failure::Kind::MissingCrd =>
                     {
                         (Vec::new(), None)
                     }

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use error_report::ErrorReport;
 use wire::{ApiKey, DecodeError, EncodeError, ErrorCode};
 
 /// The reason that a request failed.
@@ -126,10 +127,8 @@ fn format_versions(
 }
 
 fn format_broker_error(code: ErrorCode, message: Option<&str>) -> String {
-    match message.map(str::trim).filter(|message| !message.is_empty()) {
-        Some(message) => format!("{message} ({})", code.name()),
-        None => format!("{} ({})", code.text(), code.name()),
-    }
+    let message = message.map(str::trim).filter(|message| !message.is_empty());
+    ErrorReport::parse(message.unwrap_or(code.text())).with_detail(code.name()).to_string()
 }
 
 impl Error {
@@ -210,7 +209,11 @@ impl Error {
             Self::Disconnected { .. } => Some(
                 "check that this is a Kafka listener and whether it needs TLS or SASL, and see the server's log",
             ),
-            Self::NotDelivered { last_error, .. } if last_error.contains("; hint: ") => None,
+            Self::NotDelivered { last_error, .. }
+                if ErrorReport::parse(last_error).hint.is_some() =>
+            {
+                None
+            }
             Self::NotDelivered { .. } => Some("run `klamm doctor` to find the cause"),
             Self::TimedOut { .. } => {
                 Some("the broker may be overloaded or still starting; see its log")

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use auth::tls::{Tls, TlsOptions};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use error_report::ErrorReport;
 use serde_json::Value;
 use world::World;
 
@@ -20,8 +21,17 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// The time between two requests to a registry that has been busy. Confluent Cloud allows 75 a second.
 const SPACING_MIN: Duration = Duration::from_millis(15);
 const SPACING_MAX: Duration = Duration::from_millis(500);
-/// The error for a URL that cannot be used.
-pub const INVALID_URL: &str = "expected an http: or https: URL without credentials";
+
+/// Why a registry cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    /// The URL cannot be used.
+    #[error("expected an http: or https: URL without credentials")]
+    InvalidUrl,
+    /// The CAs cannot be read.
+    #[error(transparent)]
+    Trust(#[from] auth::Error),
+}
 
 /// A registry with Confluent's REST API.
 pub struct RemoteRegistry {
@@ -47,19 +57,22 @@ impl RemoteRegistry {
         url: &str,
         user_info: Option<&str>,
         trust: Option<auth::Source>,
-    ) -> Result<Self, String> {
-        let request = Request::get(url).body(()).map_err(|_| INVALID_URL)?;
-        let authority =
-            request.uri().authority().filter(|it| !it.as_str().contains('@')).ok_or(INVALID_URL)?;
+    ) -> Result<Self, SetupError> {
+        let request = Request::get(url).body(()).map_err(|_| SetupError::InvalidUrl)?;
+        let authority = request
+            .uri()
+            .authority()
+            .filter(|it| !it.as_str().contains('@'))
+            .ok_or(SetupError::InvalidUrl)?;
         let (tls, port) = match request.uri().scheme_str() {
             Some("http") => (None, 80),
             Some("https") => {
                 let options = TlsOptions { trust, ..TlsOptions::default() };
                 let tls =
                     options.read(&*world.disk).and_then(|it| Tls::new(&options, &it, &world.clock));
-                (Some(tls.map_err(|error| error.to_string())?), 443)
+                (Some(tls?), 443)
             }
-            _ => return Err(INVALID_URL.to_owned()),
+            _ => return Err(SetupError::InvalidUrl),
         };
         Ok(Self {
             authority: authority.to_string(),
@@ -97,16 +110,16 @@ impl RemoteRegistry {
         }
         let file = get(FILE).map(|path| auth::Source::File(FILE, path));
         let trust = file.or(get(TEXT).map(|text| auth::Source::Inline(TEXT, text)));
-        Self::new(world, url, user_info.as_deref(), trust)
+        Self::new(world, url, user_info.as_deref(), trust).map_err(|error| error.to_string())
     }
 
     /// Returns the response to a GET request, or `null` for status 404.
     ///
     /// # Errors
-    /// If an attempt gets no response within 30 seconds, or the last one has another status.
-    pub async fn get(&self, target: &str) -> Result<Value, String> {
+    /// If an attempt gets no response within 30 seconds, or the last one has another status, which is then the kind.
+    pub async fn get(&self, target: &str) -> Result<Value, ErrorReport<Option<u16>>> {
         let failed = |cause: &dyn std::fmt::Display| {
-            format!("cannot read {target} from {}: {cause}", self.authority)
+            ErrorReport::new(None, format!("cannot read {target} from {}: {cause}", self.authority))
         };
         let clock = &self.world.clock;
         let mut attempt = 0;
@@ -132,7 +145,10 @@ impl RemoteRegistry {
                 status if BUSY_STATUSES.contains(&status) && attempt < ATTEMPTS => {
                     clock.sleep(backoff(&response, attempt)).await;
                 }
-                _ => return Err(failed(&format_args!("HTTP status {}", response.status()))),
+                status => {
+                    let report = failed(&format_args!("HTTP status {}", response.status()));
+                    return Err(ErrorReport { kind: Some(status), ..report });
+                }
             }
         }
     }

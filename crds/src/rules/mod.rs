@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use error_report::ErrorReport;
 use kube::CustomResourceExt;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::Serialize;
@@ -215,9 +216,12 @@ pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError>
             (Predicate::OnUpdate(_), None) => false,
         })
         .map(|rule| {
-            let (message, hint) = rule.message.split_once("; hint: ").unwrap_or((rule.message, ""));
+            let ErrorReport { message, hint, .. } = ErrorReport::parse(rule.message);
             let error = FieldError::new(format!("spec{}", rule.field), message);
-            if hint.is_empty() { error } else { error.hint(hint) }
+            match hint {
+                Some(hint) => error.hint(hint),
+                None => error,
+            }
         })
         .collect()
 }

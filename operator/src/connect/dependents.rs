@@ -9,6 +9,7 @@ use crds::connect::{CONNECT_LABEL, ConnectReason};
 use crds::listener::Listener;
 use crds::security::AuthenticationType;
 use crds::{Cluster, Connect, Key, Kind, Resource};
+use error_report::ErrorReport;
 use serde_json::{Value, json};
 
 use super::Problem;
@@ -167,8 +168,8 @@ pub(crate) fn problem(desired: &Resource, resources: &Resources) -> Option<Probl
     };
     let message = match reason {
         ConnectReason::Conflict => {
-            ready.message.split("; hint: ").next().unwrap_or_default().to_owned()
-                + "; hint: create this Connect with another name, groupId or storageTopics"
+            let hint = "create this Connect with another name, groupId or storageTopics";
+            ErrorReport::parse(&ready.message).with_hint(hint).to_string()
         }
         _ => ready.message.clone(),
     };

@@ -285,6 +285,25 @@ pub struct RunningNode {
     pub storage_limit: Option<i64>,
 }
 
+/// The kind of error that ends a broker's process. In a pod, the broker writes it to its log for the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrokerExit {
+    /// A setting, or something that a setting names, cannot be used.
+    InvalidConfig,
+    /// The volume, the data on it or a thread has failed.
+    Failed,
+}
+
+impl BrokerExit {
+    /// Returns the line in the log. Operators and brokers of different versions must agree on it.
+    pub fn log_line(self) -> &'static str {
+        match self {
+            Self::InvalidConfig => "exit reason: InvalidConfig",
+            Self::Failed => "exit reason: Failed",
+        }
+    }
+}
+
 /// The reason why brokers do not run as desired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerFailure {

@@ -5,6 +5,7 @@ use crds::connect::ConnectReason;
 use crds::connect::connector::{ConnectorReason, PROGRESSING};
 use crds::resource::cluster_key;
 use crds::{Connector, ConnectorStatus, Kind, Resource};
+use error_report::ErrorReport;
 
 use super::kinds::ResourceState;
 use super::status::{emit_events, emit_retained, set_ready, write_status};
@@ -193,7 +194,7 @@ async fn run(
         Ok(Outcome::Deleted { retention: None }) => None,
         Ok(Outcome::Deleted { retention: Some(reason) }) => {
             let key = crds::resource::key(Kind::Connector, &connector.metadata);
-            let reason = reason.split("; hint: ").next().unwrap_or_default();
+            let reason = ErrorReport::parse(reason).message;
             emit_retained(
                 platform,
                 cluster_key,

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crds::{Key, Kind, Resource};
+use error_report::ErrorReport;
 
 use super::status::emit_retained;
 use super::{ReconcileResult, Requeue};
@@ -137,9 +138,8 @@ pub(super) async fn reconcile(
     let parent_state = || match (tenancy::admit(resource, resources), standing) {
         (Err(denial), _) => (ClusterState::Denied(denial), None),
         (Ok(()), Standing::Refused(reason)) => {
-            let hint = "; hint: delete this resource, or give it another name in Kafka";
-            let message =
-                format!("{reason}{}", if reason.contains("; hint: ") { "" } else { hint });
+            let hint = "delete this resource, or give it another name in Kafka";
+            let message = ErrorReport::parse(reason).or_hint(hint).to_string();
             (ClusterState::Denied(Denial { reason: DenialReason::Conflict, message }), None)
         }
         (Ok(()), Standing::Accepted | Standing::Unknown) => {

@@ -1,6 +1,7 @@
 //! When a topic, group or subject outlives its resource despite the deletion policy.
 
 use crds::{Key, Resource, Topic};
+use error_report::ErrorReport;
 
 use super::claim;
 use crate::platform::Resources;
@@ -71,9 +72,7 @@ impl Retention {
     pub(crate) fn message(&self, resource: &Resource) -> String {
         let reason = match self {
             Self::Transferred(successor) => format!("{successor} declares it too"),
-            Self::Refused(refusal) => {
-                refusal.split("; hint: ").next().unwrap_or_default().to_owned()
-            }
+            Self::Refused(refusal) => ErrorReport::parse(refusal).message,
             Self::AdoptedByRelease => "it existed before the Helm release declared it".to_owned(),
             Self::Protected => "the resource has deletionProtection".to_owned(),
             Self::ClusterProtected => "the Cluster has deletionProtection".to_owned(),

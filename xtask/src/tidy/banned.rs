@@ -1,5 +1,5 @@
 //! Checks for banned source patterns: markers of unfinished work without an issue, tests that nothing
-//! runs, and unbiased `select` macros.
+//! runs, parsing of hints, and unbiased `select` macros.
 
 use super::{Source, Violation};
 
@@ -8,6 +8,7 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     // Split up, so that this file does not match itself.
     let unfinished = ["TO", "DO"].concat();
     let markers = [["FIX", "ME"].concat(), ["XX", "X:"].concat(), ["#[ign", "ore"].concat()];
+    let hint_separator = format!("{:?}", ["; hint", " "].join(":"));
     for source in sources.iter().filter(|source| source.path.ends_with(".rs")) {
         for (number, line) in source.text.lines().enumerate() {
             let location = || format!("{}:{}", source.path, number + 1);
@@ -17,6 +18,13 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
                     location(),
                     "add an issue number, such as (#12), or finish the work",
                 ));
+            }
+            if line.contains(&hint_separator)
+                && !source.path.contains("test")
+                && !source.path.starts_with("crates/error-report/")
+            {
+                violations
+                    .push(Violation::new(location(), "use ErrorReport to read or change a hint"));
             }
             let is_in_full_suite = line.ends_with("`cargo xtask test` runs it\"]");
             if !is_in_full_suite && markers.iter().any(|marker| line.contains(marker.as_str())) {

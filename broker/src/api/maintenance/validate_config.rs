@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use config::Properties;
 use engine::metadata::{Controller, Resource};
+use error_report::ErrorReport;
 use wire::ownership::Actor;
 use wire::validate_config::response::ConfigProblem;
 use wire::{ErrorCode, Str, ValidateConfigRequest, ValidateConfigResponse};
@@ -31,11 +32,9 @@ pub(crate) async fn handle(
         }
     };
     let errors = problems.into_iter().map(|(name, problem)| {
-        let (message, hint) = match problem.split_once("; hint: ") {
-            Some((message, hint)) => (message, Some(Str::from(hint))),
-            None => (&*problem, None),
-        };
-        let message = Str::from(message);
+        let report = ErrorReport::parse(problem);
+        let message = Str::from(report.message);
+        let hint = report.hint.map(Str::from);
         ConfigProblem { name: Str::from(name), message, hint, ..Default::default() }
     });
     let errors = errors.collect();

@@ -13,6 +13,7 @@ use engine::metadata::DEAD_LETTER_TOPIC;
 use engine::mirror::{
     COPIED_SETTINGS, Selection, check_spec, copied_settings, is_same_value, unread_settings,
 };
+use error_report::ErrorReport;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use wire::mirror::{Problem, SourceSettings};
@@ -70,11 +71,11 @@ struct Report {
 
 impl Report {
     fn add(&mut self, level: Level, subject: impl Into<String>, message: impl Into<String>) {
-        self.findings.push(Finding {
-            level,
-            subject: subject.into(),
-            message: message.into().replace("; hint: ", "; "),
-        });
+        let ErrorReport { mut message, hint, .. } = ErrorReport::parse(message.into());
+        if let Some(hint) = hint {
+            message = format!("{message}; {hint}");
+        }
+        self.findings.push(Finding { level, subject: subject.into(), message });
     }
 
     fn error(&mut self, subject: &str, message: impl Into<String>) {
@@ -205,7 +206,7 @@ impl Check {
             Ok(_) => {}
         }
         // The brokers may reach a registry that this command cannot.
-        match async { source.registry(url)?.get("/subjects").await }.await {
+        match async { source.registry(url)?.get("/subjects").await.map_err(String::from) }.await {
             Ok(subjects) if subjects.is_array() => {}
             Ok(_) => self.report.error("schemas", "the URL is not that of a schema registry"),
             Err(cause) => self.report.warning("schemas", format!("not checked: {cause}")),

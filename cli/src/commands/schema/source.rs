@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use client::remote_registry::{INVALID_URL, RemoteRegistry};
+use client::remote_registry::{RemoteRegistry, SetupError};
 use world::World;
 
 use crate::failure::Failure;
@@ -30,7 +30,10 @@ impl SourceArgs {
         let user_info = user_info.map(|(user, password)| format!("{user}:{password}"));
         let trust = self.source_ca.clone().map(|path| auth::Source::File("--source-ca", path));
         RemoteRegistry::new(world, &self.url, user_info.as_deref(), trust).map_err(|error| {
-            if error == INVALID_URL { Failure::usage(error) } else { Failure::new(error) }
+            match error {
+                SetupError::InvalidUrl => Failure::usage(error),
+                SetupError::Trust(_) => Failure::new(error),
+            }
         })
     }
 }

@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use broker::StartError;
 use client::admin::DrainMode;
 use client::{Cluster, ClusterOptions};
 use crds::cluster::ListenerStatus;
 use crds::{Cluster as ClusterResource, Key, Kind, Resource};
+use error_report::ErrorReport;
 use operator::kafka::scale_down as leaving_brokers;
 use operator::platform::{
     BrokerFailure, Event, Limits, PlatformError, PlatformFuture, RunningBrokers,
@@ -104,6 +106,17 @@ pub(super) struct Snapshot {
     pub(super) storage_bytes: u64,
 }
 
+fn start_failure(error: &StartError) -> String {
+    match error {
+        StartError::Listen { source, .. } if source.kind() == std::io::ErrorKind::AddrInUse => {
+            let hint =
+                "another process is using the port; choose other ports with --listen and --http";
+            ErrorReport::parse(error).with_hint(hint).to_string()
+        }
+        _ => error.to_string(),
+    }
+}
+
 impl LocalPlatform {
     /// Creates the platform, with no broker running yet.
     ///
@@ -164,17 +177,7 @@ impl LocalPlatform {
     pub(super) fn check_started(&self) -> Result<(), Failure> {
         let state = self.state.borrow();
         match state.local.as_ref().and_then(|local| local.failure.as_ref()) {
-            Some(BrokerFailure::Down(reason)) => {
-                let failure = Failure::new(reason);
-                Err(if reason.contains("cannot listen") && reason.contains("in use") {
-                    failure.hint(
-                        "another process is using the port; choose other ports with --listen and \
-                         --http",
-                    )
-                } else {
-                    failure
-                })
-            }
+            Some(BrokerFailure::Down(reason)) => Err(Failure::new(reason)),
             // Other failures are not fatal: they resolve by themselves or when a file changes.
             Some(_) | None => Ok(()),
         }
@@ -307,7 +310,7 @@ impl LocalPlatform {
         for started in started {
             match started {
                 Ok(broker) => running.push(broker),
-                Err(error) => failure = failure.or(Some(error.to_string())),
+                Err(error) => failure = failure.or(Some(start_failure(&error))),
             }
         }
         match failure {

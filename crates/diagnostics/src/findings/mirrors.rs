@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::admin::mirrors::{MirrorState, ProblemReason};
+use error_report::ErrorReport;
 
 use super::{Finding, Urgency, abbreviate, suggested_command};
 use crate::facts::Facts;
@@ -43,7 +44,8 @@ fn problems(mirror: &MirrorFacts) -> impl Iterator<Item = Finding> {
                 ),
                 _ => (Urgency::Soon, "mirror-degraded", "remove the cause"),
             };
-            let (cause, action) = message.split_once("; hint: ").unwrap_or((message, action));
+            let ErrorReport { message: cause, hint, .. } = ErrorReport::parse(message);
+            let action = hint.as_deref().unwrap_or(action);
             let status = suggested_command("mirror status", &mirror.name, "");
             let problem = format!("mirror {}: {cause}", mirror.name);
             Some(Finding::new(

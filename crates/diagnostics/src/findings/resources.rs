@@ -4,6 +4,7 @@ use crds::cluster::{ClusterReason, FINALIZE_PENDING, ROLLOUT_BLOCKED, STORAGE_PE
 use crds::conditions::{self, READY, STALLED};
 use crds::topic::{RECORDS_LOST, TopicReason};
 use crds::{Condition, ConditionStatus};
+use error_report::ErrorReport;
 
 use super::{Finding, Urgency};
 use crate::facts::{Facts, ResourceFacts};
@@ -11,8 +12,6 @@ use crate::facts::{Facts, ResourceFacts};
 /// Conditions that, while true, mean that the operator is waiting for the user or for other
 /// brokers.
 const WAITING_CONDITIONS: [&str; 2] = [ROLLOUT_BLOCKED, STORAGE_PENDING];
-/// Separates the problem from the suggested action in a condition's message.
-const HINT_SEPARATOR: &str = "; hint: ";
 /// How long a Cluster may take to become ready before it is reported.
 const READY_GRACE_MS: i64 = 600_000;
 /// How long the loss of a topic is reported. Its condition stays.
@@ -20,9 +19,13 @@ const LOSS_REPORTED_MS: i64 = 86_400_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let invalid = facts.file_errors.iter().map(|error| {
-        let (problem, hint) =
-            error.split_once(HINT_SEPARATOR).unwrap_or((error, "correct the file"));
-        Finding::new(Urgency::Soon, "invalid-file", problem, hint)
+        let ErrorReport { message, hint, .. } = ErrorReport::parse(error);
+        Finding::new(
+            Urgency::Soon,
+            "invalid-file",
+            message,
+            hint.as_deref().unwrap_or("correct the file"),
+        )
     });
     facts
         .resources
@@ -85,9 +88,9 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     if let Some(ready) = ready.filter(|ready| is_overdue(facts, resource, ready)) {
         findings.push(condition_finding(resource, ready, Urgency::Now, "not-ready"));
     }
-    if let Some(ready) = ready.filter(|it| {
-        resource.has_ready_reason(ClusterReason::Draining) && it.message.contains(HINT_SEPARATOR)
-    }) {
+    if let Some(ready) =
+        ready.filter(|it| resource.has_ready_reason(ClusterReason::Draining) && asks_for_action(it))
+    {
         findings.push(condition_finding(resource, ready, Urgency::Soon, "drain-blocked"));
     }
     if let Some(lost) =
@@ -99,9 +102,7 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
         findings.push(condition_finding(resource, at_risk, Urgency::Now, "claim-deleted"));
     }
     // Without a hint, the upgrade is finalized automatically and needs no action.
-    if let Some(upgrade) =
-        true_condition(FINALIZE_PENDING).filter(|it| it.message.contains(HINT_SEPARATOR))
-    {
+    if let Some(upgrade) = true_condition(FINALIZE_PENDING).filter(|it| asks_for_action(it)) {
         findings.push(condition_finding(resource, upgrade, Urgency::Sometime, "not-finalized"));
     }
     for (type_, name) in [
@@ -164,6 +165,10 @@ fn is_older_than(facts: &Facts, condition: &Condition, age_ms: i64) -> bool {
     since.is_ok_and(|time| facts.collected_at_ms - time.as_millisecond() > age_ms)
 }
 
+fn asks_for_action(condition: &Condition) -> bool {
+    ErrorReport::parse(&condition.message).hint.is_some()
+}
+
 /// Builds a finding from a condition by splitting its message into the problem and the remedy.
 fn condition_finding(
     resource: &ResourceFacts,
@@ -171,12 +176,9 @@ fn condition_finding(
     urgency: Urgency,
     name: &'static str,
 ) -> Finding {
-    let (message, hint) =
-        condition.message.split_once(HINT_SEPARATOR).unwrap_or((condition.message.as_str(), ""));
-    let remedy = match hint {
-        "" => format!("docs/reference/resources.md explains {}", condition.reason),
-        hint => hint.to_owned(),
-    };
+    let ErrorReport { message, hint, .. } = ErrorReport::parse(&condition.message);
+    let remedy = hint
+        .unwrap_or_else(|| format!("docs/reference/resources.md explains {}", condition.reason));
     Finding::new(urgency, name, format!("{resource}: {}: {message}", condition.reason), remedy)
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use error_report::ErrorReport;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
@@ -121,8 +122,9 @@ impl Contents {
 }
 
 /// Sends a GET request to the source, and returns `null` for status 404.
-pub trait Get: AsyncFn(&str) -> Result<Value, String> {}
-impl<T: AsyncFn(&str) -> Result<Value, String>> Get for T {}
+/// An error's kind is the HTTP status, if that was the cause.
+pub trait Get: AsyncFn(&str) -> Result<Value, ErrorReport<Option<u16>>> {}
+impl<T: AsyncFn(&str) -> Result<Value, ErrorReport<Option<u16>>>> Get for T {}
 
 /// Reads a whole registry.
 ///
@@ -219,10 +221,8 @@ pub fn end_of_import(mode: &Value, random_bits: u64) -> Value {
 /// is an error, because a mirror would withdraw the declaration.
 async fn declared_version(get: &impl Get, subject: &str) -> Result<Option<i64>, String> {
     const REFUSALS: [u16; 5] = [400, 401, 403, 405, 501];
-    let is_refusal =
-        |error: &str| REFUSALS.iter().any(|it| error.contains(&format!("HTTP status {it}")));
     match get(&declared_path(subject)).await {
-        Err(error) if is_refusal(&error) => Ok(None),
+        Err(error) if error.kind.is_some_and(|status| REFUSALS.contains(&status)) => Ok(None),
         response => Ok(response?["version"].as_i64()),
     }
 }
@@ -472,13 +472,12 @@ mod declaration_tests {
 
     #[test]
     fn outage_is_not_taken_for_a_missing_declaration() {
-        for (error, expected) in
-            [("HTTP status 403", Some(None)), ("HTTP status 503", None), ("no response", None)]
-        {
-            let get = async |_: &str| Err(error.to_owned());
+        for (status, expected) in [(Some(403), Some(None)), (Some(503), None), (None, None)] {
+            let get =
+                async |_: &str| Err(error_report::ErrorReport::new(status, "HTTP status 403"));
             let result = pin!(super::declared_version(&get, "a"))
                 .poll(&mut Context::from_waker(Waker::noop()));
-            assert_eq!(result.map(Result::ok), Poll::Ready(expected), "{error}");
+            assert_eq!(result.map(Result::ok), Poll::Ready(expected), "{status:?}");
         }
     }
 }

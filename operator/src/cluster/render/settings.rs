@@ -8,6 +8,7 @@ use config::setting::UpdateMode;
 use crds::cluster::{Listener, ListenerType, PoolRoles};
 use crds::registry::REGISTRY_PORT;
 use crds::{Cluster, Quantity};
+use error_report::ErrorReport;
 use serde_json::{Value, json};
 
 use super::fnv::Fnv;
@@ -74,7 +75,7 @@ pub fn fenced_broker(cluster: &Cluster) -> Option<i32> {
 }
 
 /// Rewrites a broker's message about the bucket to name Cluster fields and Kubernetes objects,
-/// instead of the settings and files derived from them.
+/// instead of the settings and files derived from them. It relies on those names, and not on the wording.
 pub fn translate_bucket_message(cluster: &Cluster, message: &str) -> String {
     let storage = cluster.spec.tiered_storage.as_ref();
     let credentials = storage.and_then(|it| it.credentials.as_ref()?.secret_name.as_ref());
@@ -88,7 +89,6 @@ pub fn translate_bucket_message(cluster: &Cluster, message: &str) -> String {
         ("klamm.tier.credentials.dir", credentials),
         (BUCKET_CA_DIR, ca),
         ("klamm.tier.ca.file", ca),
-        ("correct klamm.tier.bucket", "add a second Cluster to use a different bucket"),
         ("klamm.tier.bucket", "tieredStorage.bucket"),
         ("klamm.tier.endpoint", "tieredStorage.endpoint"),
         ("klamm.tier.encryption", "tieredStorage.encryption"),
@@ -101,9 +101,15 @@ pub fn translate_bucket_message(cluster: &Cluster, message: &str) -> String {
         ("klamm.tier.restore", "bootstrap.fromBucket"),
         ("klamm.tier.takeover=", "bootstrap.fromBucket.takeover: "),
     ];
+    let mut report = ErrorReport::parse(message);
+    if let Some(hint) = &mut report.hint
+        && hint.contains("klamm.tier.bucket")
+    {
+        hint.push_str(" (a different bucket needs a second Cluster)");
+    }
     replacements
         .into_iter()
-        .fold(message.to_owned(), |message, (from, to)| message.replace(from, to))
+        .fold(report.to_string(), |message, (from, to)| message.replace(from, to))
 }
 
 /// Whether `nodes` include enough brokers to tolerate the loss of one.

@@ -1,13 +1,15 @@
 //! The cause of a broker's crash loop, from the last lines of its log. Performs no I/O.
 
-use crate::platform::BrokerFailure;
+use error_report::ErrorReport;
+
+use crate::platform::{BrokerExit, BrokerFailure};
 
 /// The prefix of the log line in which a broker reports its fatal error.
 const ERROR_PREFIX: &str = "error: ";
 /// The broker's data directory, which appears in errors about the volume.
 const DATA_DIR: &str = "/data/klamm";
-/// Substrings of errors that are caused by neither a setting nor the volume's permissions.
-const NON_CONFIG_ERRORS: [&str; 6] = [
+/// Brokers before 0.3.0 log no [`BrokerExit`]. These parts of their errors mean [`BrokerExit::Failed`].
+const FAILURES_OF_OLD_BROKERS: [&str; 6] = [
     DATA_DIR,
     "cannot open the logs",
     "cannot persist",
@@ -23,7 +25,8 @@ pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailur
         let last = log.lines().last().unwrap_or_default();
         return (3, BrokerFailure::Down(format!("{pod} is crash-looping: {last}")));
     };
-    let cause = error.split("; hint: ").next().unwrap_or(error);
+    let cause = ErrorReport::parse(error).message;
+    // These are the C library's texts for error numbers.
     let hint = if cause.contains("Permission denied") {
         Some(
             "brokers do not run as root, so use a StorageClass that applies fsGroup or makes \
@@ -40,10 +43,23 @@ pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailur
         Some(hint) if cause.contains(DATA_DIR) => {
             (4, BrokerFailure::VolumeUnavailable(format!("{pod}: {cause}; hint: {hint}")))
         }
-        _ if NON_CONFIG_ERRORS.iter().any(|part| cause.contains(part)) => {
+        _ if exit_kind(log, &cause) == BrokerExit::Failed => {
             (3, BrokerFailure::Down(format!("{pod} is crash-looping: {error}")))
         }
         _ => (4, BrokerFailure::InvalidConfig(format!("{pod}: {error}"))),
+    }
+}
+
+fn exit_kind(log: &str, cause: &str) -> BrokerExit {
+    for kind in [BrokerExit::Failed, BrokerExit::InvalidConfig] {
+        if log.lines().any(|line| line == kind.log_line()) {
+            return kind;
+        }
+    }
+    if FAILURES_OF_OLD_BROKERS.iter().any(|part| cause.contains(part)) {
+        BrokerExit::Failed
+    } else {
+        BrokerExit::InvalidConfig
     }
 }
 
@@ -63,6 +79,8 @@ mod tests {
             ("error: cannot use /data/klamm: Read-only file system", "VolumeUnavailable"),
             ("error: /data/klamm belongs to node.id 1, this broker has 0", "Down"),
             ("error: cannot open the logs: a segment is corrupt", "Down"),
+            ("exit reason: Failed\nerror: in other words", "Down"),
+            ("exit reason: InvalidConfig\nerror: invalid value /data/klamm", "InvalidConfig"),
             ("thread 'main' panicked", "Down"),
             ("error: /etc/klamm/demo-0.properties: unknown setting a.b", "InvalidConfig"),
         ] {

@@ -7,6 +7,7 @@ use client::admin::AclFilter;
 use client::admin::mirrors::{DescribedMirror, MirrorState, ProblemReason};
 use client::mirror_source::{GroupOffsets, ListedGroup, SettingsKind, TopicListing, explain};
 use engine::mirror::{copied_settings, is_same_value, unread_settings};
+use error_report::ErrorReport;
 use futures_util::{StreamExt, stream};
 use schemas::registry::import::{Contents, list, read_subject};
 use serde_json::Value;
@@ -342,7 +343,7 @@ impl Verification<'_> {
         let source = async |target: &str| registry.get(target).await;
         let local = async |target: &str| match admin.registry("GET", target, &Value::Null).await {
             Err(error) if matches!(error.code(), Some(404 | 40400..40500)) => Ok(Value::Null),
-            result => result.map_err(|error| error.to_string()),
+            result => result.map_err(|error| ErrorReport::new(None, error)),
         };
         let (subjects, settings) = list(&source).await?;
         let (local_subjects, local_settings) = list(&local).await?;
