@@ -80,7 +80,7 @@ pub(crate) async fn run(replicas: Rc<ReplicaManager>, tiers: Arc<TieredStorage>)
             let uploader = Rc::clone(&uploader);
             spawn_local(async move {
                 // The request itself records whether uploads work again.
-                let _ = uploader.tiers.upload_for_followers(vec![0; PROBE_BYTES].into()).await;
+                let _ = uploader.tiers.upload_staged(vec![0; PROBE_BYTES].into()).await;
                 uploader.is_probing.set(false);
             });
         }
@@ -205,7 +205,7 @@ impl Uploader {
             slices.push((slice, start..object.len(), crc32c(&object[start..])));
             yielder.step().await;
         }
-        let key = self.tiers.upload_for_followers(object.freeze()).await.ok();
+        let key = self.tiers.upload_staged(object.freeze()).await.ok();
         let ranges = slices.iter().map(|(slice, bytes, crc)| {
             let range = ObjectRange {
                 object: key?,

@@ -8,7 +8,7 @@ use diagnostics::facts::status::gather;
 use diagnostics::facts::{Facts, ResourceFacts, http};
 
 use crate::failure::Failure;
-use crate::options::{self, Connect};
+use crate::options::{self, ConnectionArgs};
 use crate::{output, session, status_file};
 
 /// The cluster to inspect, and how long to sample it.
@@ -18,13 +18,13 @@ pub(crate) struct CollectArgs {
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = options::duration)]
     watch: Duration,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl CollectArgs {
     /// Returns a copy with different bootstrap servers.
     pub(crate) fn with_bootstrap(&self, bootstrap: Vec<String>) -> Self {
-        Self { connect: Connect { bootstrap, ..self.connect.clone() }, ..self.clone() }
+        Self { connect: ConnectionArgs { bootstrap, ..self.connect.clone() }, ..self.clone() }
     }
 
     /// Collects the facts that are available through the Kafka protocol.

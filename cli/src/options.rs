@@ -12,7 +12,7 @@ use crate::security::SecurityArgs;
 
 /// How the brokers are reached.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Connect {
+pub(crate) struct ConnectionArgs {
     // Must come first: parsing `bootstrap` removes it from the matches.
     #[command(flatten)]
     pub(crate) bootstrap_source: BootstrapSource,
@@ -40,7 +40,7 @@ pub(crate) struct Connect {
     pub(crate) security: Box<SecurityArgs>,
 }
 
-impl Connect {
+impl ConnectionArgs {
     /// Connects to `bootstrap` in plaintext.
     pub(crate) fn plaintext(bootstrap: Vec<String>) -> Self {
         Self {

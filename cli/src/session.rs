@@ -17,7 +17,7 @@ use world::tasks::spawn_local;
 use world::{Bucket, Net, World};
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 #[cfg(feature = "otlp")]
 use crate::otlp::export;
 use crate::{output, security};
@@ -135,12 +135,12 @@ pub(crate) fn client(options: ClusterOptions) -> Cluster {
 }
 
 /// Returns a client for the cluster given on the command line.
-pub(crate) fn cluster(connect: &Connect) -> Result<Cluster, Failure> {
+pub(crate) fn cluster(connect: &ConnectionArgs) -> Result<Cluster, Failure> {
     Ok(report_retries(client(options(connect)?)))
 }
 
 /// Returns an admin client for a second cluster, such as a mirror's source.
-pub(crate) fn admin_of_other_cluster(connect: &Connect) -> Result<Admin, Failure> {
+pub(crate) fn admin_of_other_cluster(connect: &ConnectionArgs) -> Result<Admin, Failure> {
     Ok(Admin::new(report_retries(Cluster::new(world(), options(connect)?))))
 }
 
@@ -155,18 +155,18 @@ fn report_retries(cluster: Cluster) -> Cluster {
 }
 
 /// Returns an admin client for the cluster given on the command line.
-pub(crate) fn admin(connect: &Connect) -> Result<Admin, Failure> {
+pub(crate) fn admin(connect: &ConnectionArgs) -> Result<Admin, Failure> {
     cluster(connect).map(Admin::new)
 }
 
 /// Like [`admin`], but with a short retry time, for inspecting a cluster that may be unhealthy.
-pub(crate) fn observer(connect: &Connect) -> Result<Admin, Failure> {
+pub(crate) fn observer(connect: &ConnectionArgs) -> Result<Admin, Failure> {
     let retry_for = connect.timeout.unwrap_or(TIMEOUT).min(OBSERVER_RETRY_TIME);
     Ok(Admin::new(client(ClusterOptions { retry_for, ..options(connect)? })))
 }
 
 /// Reads the connection settings. This may ask for a password, so a command calls it once.
-pub(crate) fn options(connect: &Connect) -> Result<ClusterOptions, Failure> {
+pub(crate) fn options(connect: &ConnectionArgs) -> Result<ClusterOptions, Failure> {
     let properties = properties(&connect.or_default_profile()?)?;
     let servers = properties[security::BOOTSTRAP].split(',');
     Ok(ClusterOptions {
@@ -180,7 +180,7 @@ pub(crate) fn options(connect: &Connect) -> Result<ClusterOptions, Failure> {
 }
 
 /// The connection settings as client properties, including the bootstrap servers.
-pub(crate) fn properties(connect: &Connect) -> Result<config::Properties, Failure> {
+pub(crate) fn properties(connect: &ConnectionArgs) -> Result<config::Properties, Failure> {
     let mut properties = connect.security.properties()?;
     if connect.bootstrap_source.is_flag || !properties.contains_key(security::BOOTSTRAP) {
         let route = ROUTE.get().filter(|_| connect.bootstrap_source.is_default);

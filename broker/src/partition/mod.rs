@@ -280,7 +280,7 @@ impl Partition {
         };
         let effects = self.replica.step(event, &facts);
         if effects.discard_appends {
-            self.log.discard_unstaged();
+            self.log.discard_unsubmitted();
             // The next leader may still commit them, so this error must be one that clients retry.
             self.fail_pending_appends(&PartitionUnavailable::NotLeader);
         }

@@ -305,13 +305,13 @@ fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
             partition.configure(settings);
         };
         elect(&mut partition, 2);
-        let mut staged = produce(&mut partition, "staged");
+        let mut pooled_write = produce(&mut partition, "pooled");
         let job = partition.log.write_job(0, at(0)).expect("a batch is queued");
         let _queued = produce(&mut partition, "queued");
         for leader in leaders {
             elect(&mut partition, *leader);
         }
-        assert!(matches!(staged.try_recv(), Ok(Err(_))));
+        assert!(matches!(pooled_write.try_recv(), Ok(Err(_))));
         assert!(!partition.is_leader());
         assert!(partition.next_fetch(at(0), 1).is_none());
         job.run();

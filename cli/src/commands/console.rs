@@ -7,7 +7,7 @@ use console::{Environment, OidcOptions, Options, Target};
 
 use crate::console_address::{DEFAULT_ADDRESS, listen};
 use crate::failure::Failure;
-use crate::options::{self, Connect};
+use crate::options::{self, ConnectionArgs};
 use crate::{output, session, user_file};
 
 /// Serve the web console and the HTTP API for records.
@@ -45,7 +45,7 @@ pub(crate) struct ConsoleArgs {
     #[command(flatten)]
     oidc: OidcArgs,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Args)]

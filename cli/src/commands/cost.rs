@@ -9,7 +9,7 @@ use serde::Serialize;
 use wire::DescribeTrafficResponse;
 
 use crate::failure::Failure;
-use crate::options::{self, Connect};
+use crate::options::{self, ConnectionArgs};
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -43,7 +43,7 @@ pub(crate) struct CostArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, clap::Args)]

@@ -6,7 +6,7 @@ use records::filter::Filter;
 use records::redrive::{self, Options, Summary, Unsent};
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -55,7 +55,7 @@ pub(crate) struct RedriveArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {

@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -45,7 +45,7 @@ struct StatusArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Verify the checksums of all segments in the bucket. The leaders read each segment once and
@@ -55,7 +55,7 @@ struct VerifyArgs {
     /// Topics to include [default: all]
     topics: Vec<String>,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Delete unreferenced objects: those left by brokers that crashed during an upload, and those of
@@ -63,7 +63,7 @@ struct VerifyArgs {
 #[derive(Debug, clap::Args)]
 struct GcArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Serialize)]
@@ -159,7 +159,7 @@ struct Verified {
     unfinished: u64,
 }
 
-async fn verify(connect: &Connect, names: &[String]) -> Result<(), Failure> {
+async fn verify(connect: &ConnectionArgs, names: &[String]) -> Result<(), Failure> {
     let admin = &session::admin(connect)?;
     let Verified { segments, bytes, damaged, unfinished } =
         verify_segments(connect, partitions(admin, names).await?).await?;
@@ -219,7 +219,7 @@ fn require_restorable(restore: &Restorability) -> Result<(), Failure> {
 }
 
 async fn verify_segments(
-    connect: &Connect,
+    connect: &ConnectionArgs,
     partitions: BTreeSet<TopicPartition>,
 ) -> Result<Verified, Failure> {
     let verified = RefCell::new(Verified::default());
@@ -247,7 +247,7 @@ async fn verify_segments(
 
 /// Runs `work` for several partitions at once, and returns for how many it has failed.
 async fn for_each_partition(
-    connect: &Connect,
+    connect: &ConnectionArgs,
     partitions: BTreeSet<TopicPartition>,
     work: impl AsyncFn(&Admin, &TopicPartition, &indicatif::ProgressBar) -> Result<(), client::Error>,
 ) -> Result<u64, Failure> {
@@ -284,7 +284,7 @@ async fn skip_partition(
     bar.suspend(|| output::line(&error))
 }
 
-async fn gc(connect: &Connect) -> Result<(), Failure> {
+async fn gc(connect: &ConnectionArgs) -> Result<(), Failure> {
     let admin = session::admin(connect)?;
     let removed = Cell::new(0);
     let unfinished =

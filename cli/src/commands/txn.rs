@@ -6,7 +6,7 @@ use diagnostics::shell;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table, printable};
 use crate::session;
 
@@ -37,7 +37,7 @@ pub(crate) struct ListArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -48,7 +48,7 @@ pub(crate) struct DescribeArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -70,7 +70,7 @@ pub(crate) struct AbortArgs {
     #[arg(long, value_name = "ID")]
     producer_id: Option<i64>,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Serialize)]

@@ -16,7 +16,7 @@ use super::forward::{self, OtherAddresses};
 use super::restart::pods_of;
 use super::runner::{Kubectl, check_owner};
 use crate::failure::Failure;
-use crate::options::{Connect, Wait};
+use crate::options::{ConnectionArgs, Wait};
 use crate::{output, session};
 
 /// How long the lease blocks other restarts before the broker must renew it.
@@ -57,7 +57,7 @@ fn replace(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(),
         objects.extend(current.into_iter().map(|object| (plural, object)));
     }
     // Bootstrap from all brokers, because the one being replaced may be unresponsive.
-    let connect = Connect::plaintext(forward::addresses(cluster));
+    let connect = ConnectionArgs::plaintext(forward::addresses(cluster));
     let before = session::run(check_replaceable(&connect, args))?;
     if before.is_some() {
         session::run(acquire_lease(&connect, id))?;
@@ -90,7 +90,7 @@ fn replace(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(),
 
 /// Returns the broker's current state. Fails if losing its disk is unsafe.
 async fn check_replaceable(
-    connect: &Connect,
+    connect: &ConnectionArgs,
     args: &ReplaceArgs,
 ) -> Result<Option<BrokerDetails>, Failure> {
     let details = describe_broker(connect, args.broker).await?;
@@ -131,12 +131,15 @@ fn check_disk_loss(
     }
 }
 
-async fn describe_broker(connect: &Connect, id: i32) -> Result<Option<BrokerDetails>, Failure> {
+async fn describe_broker(
+    connect: &ConnectionArgs,
+    id: i32,
+) -> Result<Option<BrokerDetails>, Failure> {
     let brokers = session::admin(connect)?.describe_brokers().await?;
     Ok(brokers.into_iter().find(|broker| broker.id == id))
 }
 
-async fn acquire_lease(connect: &Connect, id: i32) -> Result<(), Failure> {
+async fn acquire_lease(connect: &ConnectionArgs, id: i32) -> Result<(), Failure> {
     let result =
         session::admin(connect)?.acquire_lease(id, &format!("broker-{id}"), LEASE_TTL).await;
     result.map(drop).map_err(|error| {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::forward::{self, OtherAddresses};
 use super::runner::{name_of, text};
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::security::{self, SecurityArgs};
 use crate::session;
 
@@ -64,7 +64,7 @@ pub(super) fn check_bootstrap(
 }
 
 fn cluster_id_at(server: &str) -> Result<String, Failure> {
-    let connect = Connect::plaintext(vec![server.to_owned()]);
+    let connect = ConnectionArgs::plaintext(vec![server.to_owned()]);
     let metadata = session::run(async { Ok(session::admin(&connect)?.topics(Some(&[])).await?) })?;
     Ok(metadata.cluster_id.unwrap_or_default())
 }

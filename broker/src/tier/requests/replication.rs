@@ -90,10 +90,7 @@ impl TieredStorage {
     }
 
     /// Uploads a new object.
-    pub(crate) async fn upload_for_followers(
-        &self,
-        object: Bytes,
-    ) -> Result<ObjectKey, BucketError> {
+    pub(crate) async fn upload_staged(&self, object: Bytes) -> Result<ObjectKey, BucketError> {
         let key = ObjectKey {
             created_ms: self.clock.wall_ms().unsigned_abs(),
             random: self.rng.next_u64("replication-object"),

@@ -7,7 +7,7 @@ use diagnostics::names::{check_acl, operation_names, visible};
 use wire::acl::{Acl, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -16,7 +16,7 @@ pub(crate) struct AclArgs {
     #[command(subcommand)]
     command: AclCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]

@@ -10,7 +10,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::security::{self, files};
 use crate::session;
@@ -25,7 +25,7 @@ pub(crate) enum ProfileCommand {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        connect: Connect,
+        connect: ConnectionArgs,
     },
     /// Make a profile the default for commands that name no servers, profile or properties file
     Use {
@@ -87,7 +87,7 @@ fn set_default(name: Option<&str>) -> Result<(), Failure> {
     output::line(format_args!("the default profile is {name}"))
 }
 
-fn save(name: &str, force: bool, connect: &Connect) -> Result<(), Failure> {
+fn save(name: &str, force: bool, connect: &ConnectionArgs) -> Result<(), Failure> {
     let path = files::profile_path(name)?;
     if path.exists() && !force {
         return Err(Failure::new(format!("profile {name} already exists"))

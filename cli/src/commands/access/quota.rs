@@ -8,7 +8,7 @@ use diagnostics::names::{check_name, visible};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -20,7 +20,7 @@ pub(crate) struct QuotaArgs {
     #[command(subcommand)]
     command: QuotaCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]

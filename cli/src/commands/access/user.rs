@@ -13,7 +13,7 @@ use diagnostics::names::{check_name, visible};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::owner::Owner;
 use crate::security::password;
@@ -24,7 +24,7 @@ pub(crate) struct UserArgs {
     #[command(subcommand)]
     command: UserCommand,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]

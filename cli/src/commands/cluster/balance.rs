@@ -7,7 +7,7 @@ use client::admin::{BalancePlan, PlannedChange, PlannedLoad};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::{self, Connect};
+use crate::options::{self, ConnectionArgs};
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -35,7 +35,7 @@ pub(super) struct BalanceArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Serialize)]

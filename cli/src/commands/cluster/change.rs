@@ -7,7 +7,7 @@ use client::Admin;
 use client::admin::{BrokerDetails, DrainMode};
 
 use crate::failure::Failure;
-use crate::options::{Connect, Wait};
+use crate::options::{ConnectionArgs, Wait};
 use crate::{output, session};
 
 /// How often to poll the progress of a drain.
@@ -29,7 +29,7 @@ pub(super) struct DrainArgs {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// A broker.
@@ -38,7 +38,7 @@ pub(super) struct BrokerArgs {
     /// Broker id
     broker: i32,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Remove a stopped, empty broker from the cluster.
@@ -50,7 +50,7 @@ pub(super) struct UnregisterArgs {
     #[arg(long)]
     epoch: Option<i64>,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn drain(args: &DrainArgs) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use client::admin::{ConfigResource, ConfigSource};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::{Connect, config_changes};
+use crate::options::{ConnectionArgs, config_changes};
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -32,7 +32,7 @@ pub(super) struct ConfigArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser, conflicts_with_all = ["set", "unset"])]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {

@@ -5,7 +5,7 @@ use client::admin::{FeatureDescription, UpgradeType};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -19,7 +19,7 @@ pub(super) struct FeaturesArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Finalize a feature level to complete an upgrade.
@@ -46,7 +46,7 @@ pub(super) struct FinalizeArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Serialize)]

@@ -8,7 +8,7 @@ use client::Admin;
 
 use super::show::Lease;
 use crate::failure::Failure;
-use crate::options::{self, Connect};
+use crate::options::{self, ConnectionArgs};
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 
@@ -26,7 +26,7 @@ pub(super) struct LeaseArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Subcommand)]

@@ -4,7 +4,7 @@ use client::admin::ConfigResource;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::{Connect, config_changes};
+use crate::options::{ConnectionArgs, config_changes};
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -25,7 +25,7 @@ pub(super) struct LogLevelArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser, conflicts_with_all = ["levels", "unset"])]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn run(args: &LogLevelArgs) -> Result<(), Failure> {

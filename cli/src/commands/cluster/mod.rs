@@ -125,7 +125,9 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
 
 /// A client for private requests. A client listener closes the connection on those, which looks like a restarting broker
 /// and would be retried until the timeout. A broker that keeps answering public requests in between is not restarting.
-async fn internal_admin(connect: &crate::options::Connect) -> Result<client::Admin, Failure> {
+async fn internal_admin(
+    connect: &crate::options::ConnectionArgs,
+) -> Result<client::Admin, Failure> {
     let options = client::ClusterOptions {
         retry_for: Duration::ZERO,
         request_timeout: PROBE_TIMEOUT,

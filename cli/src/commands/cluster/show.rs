@@ -5,7 +5,7 @@ use client::admin::{BrokerDetails, DrainMode, ImpactKind, LeaseDescription, Rest
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -16,7 +16,7 @@ pub(super) struct StatusArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// List brokers with their state and partition counts.
@@ -26,7 +26,7 @@ pub(super) struct BrokersArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Check whether brokers can be restarted safely now.
@@ -40,7 +40,7 @@ pub(super) struct RestartCheckArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Serialize)]

@@ -15,7 +15,7 @@ use records::filter::{Doubt, Filter, Verdict};
 use super::schema::{DecodeArgs, Decoder};
 use super::topic::select;
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 
@@ -82,7 +82,7 @@ pub(crate) struct ConsumeArgs {
     #[command(flatten)]
     worker: worker::WorkerArgs,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl ConsumeArgs {

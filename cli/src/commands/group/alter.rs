@@ -3,7 +3,7 @@
 use client::admin::ConfigResource;
 
 use crate::failure::Failure;
-use crate::options::{Connect, config_changes};
+use crate::options::{ConnectionArgs, config_changes};
 use crate::{output, session};
 
 /// Change a group's settings.
@@ -21,7 +21,7 @@ pub(super) struct AlterArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn run(args: &AlterArgs) -> Result<(), Failure> {

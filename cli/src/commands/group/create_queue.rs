@@ -8,7 +8,7 @@ use records::position::{self, Start};
 
 use super::jobs;
 use crate::failure::Failure;
-use crate::options::{Connect, config_changes};
+use crate::options::{ConnectionArgs, config_changes};
 use crate::{output, session};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
@@ -33,7 +33,7 @@ pub(super) struct CreateQueueArgs {
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = session::key_value)]
     set: Vec<(String, String)>,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn run(args: &CreateQueueArgs) -> Result<(), Failure> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::admin::GroupKind;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::{output, session};
 
 /// Delete a group's committed offsets for topics that it no longer reads. A queue must have no workers.
@@ -17,7 +17,7 @@ pub(super) struct DeleteOffsetsArgs {
     #[arg(long, value_name = "TOPIC", required = true)]
     topic: Vec<String>,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn run(

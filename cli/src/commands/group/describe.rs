@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::jobs::{self, JobRow, Offsets};
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::owner::Owner;
 use crate::session;
@@ -23,7 +23,7 @@ pub(super) struct DescribeArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// A group's lag in one partition.

@@ -7,7 +7,7 @@ use wire::ErrorCode;
 use super::describe::{lag_text, require_known};
 use super::group_lag;
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -18,7 +18,7 @@ pub(super) struct ListArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// A row of `klamm group list`.
@@ -106,7 +106,7 @@ pub(super) struct DeleteArgs {
     #[arg(long)]
     discard_dead_letters: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Returns the number of dead letters that a group has not written yet. That is 0 if the brokers

@@ -7,7 +7,7 @@ use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 use records::position::{self, Start, clamp_to_log};
@@ -46,7 +46,7 @@ pub(super) struct ResetArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Args)]

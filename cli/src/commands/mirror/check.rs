@@ -21,7 +21,7 @@ use wire::mirror::{Problem, SourceSettings};
 use super::define::Definition;
 use super::{SourceArgs, batches, inventory, source_failure};
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table, pluralize};
 use crate::session;
 
@@ -41,7 +41,7 @@ pub(crate) struct CheckArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -18,7 +18,7 @@ use client::admin::mirrors::{
 use client::remote_registry::RemoteRegistry;
 
 use crate::failure::Failure;
-use crate::options::{Connect, with_default_port};
+use crate::options::{ConnectionArgs, with_default_port};
 use crate::{output, session};
 
 /// Copy topics from another cluster with their offsets, and cut or fail over.
@@ -56,7 +56,7 @@ pub(crate) struct Target {
     /// Name of the mirror
     name: String,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// How this command, rather than the brokers, reaches the source.
@@ -72,9 +72,10 @@ struct SourceArgs {
 
 impl SourceArgs {
     /// The servers in a file or profile take precedence, so that its credentials go nowhere else.
-    fn admin(&self, bootstrap: &[String], connect: &Connect) -> Result<Admin, Failure> {
-        let mut source =
-            Connect::plaintext(bootstrap.iter().flat_map(|it| with_default_port(it)).collect());
+    fn admin(&self, bootstrap: &[String], connect: &ConnectionArgs) -> Result<Admin, Failure> {
+        let mut source = ConnectionArgs::plaintext(
+            bootstrap.iter().flat_map(|it| with_default_port(it)).collect(),
+        );
         source.bootstrap_source.is_flag = false;
         source.timeout = connect.timeout;
         source.security.command_config.clone_from(&self.source_config);

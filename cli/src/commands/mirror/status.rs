@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{describe, state_of};
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table, pluralize, printable};
 use crate::session;
 
@@ -37,7 +37,7 @@ pub(crate) struct StatusArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {

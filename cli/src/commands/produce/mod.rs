@@ -17,7 +17,7 @@ use world::tasks::spawn_local;
 use super::consume::delimiter;
 use super::schema::EncodeArgs;
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 
@@ -94,7 +94,7 @@ pub(crate) struct ProduceArgs {
     #[command(flatten)]
     encoding: EncodeArgs,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// A separator between records, or between a key and a value.

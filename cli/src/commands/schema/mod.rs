@@ -12,7 +12,7 @@ use serde_json::Value;
 
 pub(crate) use self::codec::{DecodeArgs, Decoder, EncodeArgs};
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 
@@ -42,7 +42,7 @@ struct Common {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Common {

@@ -13,7 +13,7 @@ use diagnostics::facts::{self, Facts, rows, status};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::{self, Connect};
+use crate::options::{self, ConnectionArgs};
 use crate::output::{self, Format, FormatParser};
 use crate::screen::Screen;
 use crate::session;
@@ -57,7 +57,7 @@ pub(crate) struct TopArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Shows the live view, or prints it once.

@@ -10,7 +10,7 @@ use super::internal::Confirmation;
 use super::select::{self, Patterns};
 use super::validated_config;
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::{output, session};
 use records::position;
 
@@ -36,7 +36,7 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
@@ -86,7 +86,7 @@ pub(super) struct AlterArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
@@ -114,7 +114,7 @@ pub(super) struct AddPartitionsArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), Failure> {
@@ -140,7 +140,7 @@ pub(super) struct TrimArgs {
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
@@ -278,7 +278,7 @@ pub(super) struct DeleteArgs {
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::validated_config;
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, Table};
 use crate::session;
 
@@ -110,7 +110,7 @@ pub(super) struct UndeleteArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn undelete(args: &UndeleteArgs) -> Result<(), Failure> {
@@ -219,7 +219,7 @@ pub(super) struct PurgeArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub(super) fn purge(args: &PurgeArgs) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::select;
 use crate::failure::Failure;
-use crate::options::Connect;
+use crate::options::ConnectionArgs;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::owner::Owner;
 use crate::session;
@@ -30,7 +30,7 @@ pub(super) struct DescribeArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Serialize)]

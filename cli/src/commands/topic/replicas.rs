@@ -8,7 +8,7 @@ use client::admin::placement;
 use client::{Admin, TopicPartition};
 
 use crate::failure::Failure;
-use crate::options::{Connect, Wait};
+use crate::options::{ConnectionArgs, Wait};
 use crate::{output, session};
 use records::position;
 
@@ -34,7 +34,7 @@ pub(super) struct ReassignArgs {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Change a topic's replication factor.
@@ -56,7 +56,7 @@ pub(super) struct SetReplicasArgs {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Elect preferred leaders, or force an unclean election.
@@ -75,7 +75,7 @@ pub(super) struct ElectLeadersArgs {
     #[arg(long, requires = "unclean")]
     dry_run: bool,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 type Reassignments = BTreeMap<TopicPartition, Option<Vec<i32>>>;

@@ -13,7 +13,7 @@ use crate::journal::{Journal, WrittenRuns};
 use crate::log_dir::Checkpoint;
 use crate::partition_log::unreplicated;
 use crate::segment::index::PendingWrite;
-use crate::segment::mirror;
+use crate::segment::index_copy;
 use crate::segment::name;
 
 /// Writes indexes and syncs the data appended since the previous flush.
@@ -48,10 +48,10 @@ impl IndexWrite {
     /// removed instead.
     fn write(&self, disk: &dyn Disk) -> io::Result<Option<Arc<dyn File>>> {
         if self.pending.as_ref().is_some_and(PendingWrite::is_empty) {
-            mirror::remove(disk, &self.path)?;
+            index_copy::remove(disk, &self.path)?;
             return Ok(None);
         }
-        let file = mirror::open(disk, &self.path, OpenMode::Create)?;
+        let file = index_copy::open(disk, &self.path, OpenMode::Create)?;
         if let Some(pending) = &self.pending {
             pending.write(&*file)?;
         }

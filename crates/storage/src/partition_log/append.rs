@@ -214,8 +214,8 @@ impl PartitionLog {
     /// treat all queued batches as failed. A full disk leaves the log online; any other error takes
     /// it offline.
     pub fn write(&mut self, now: Now) -> Result<WriteSummary, AppendError> {
-        if let Some(staged) = self.staged.take() {
-            return self.complete(*staged, now);
+        if let Some(pooled_write) = self.pooled_write.take() {
+            return self.complete(*pooled_write, now);
         }
         let mut summary = WriteSummary { end: self.state.end(), ..WriteSummary::default() };
         if self.queue.is_empty() {
@@ -522,22 +522,22 @@ impl PartitionLog {
 
     /// Discards the queued batches, for which no request is waiting any more.
     pub fn discard_queued(&mut self) {
-        self.revert_staged();
-        self.discard_unstaged();
+        self.revert_pooled_write();
+        self.discard_unsubmitted();
     }
 
     /// As [`Self::discard_queued`], but never blocks: the batches of a write job stay queued.
     /// Returns whether there is such a job, which [`Self::write`] has to complete.
-    pub fn discard_unstaged(&mut self) -> bool {
-        let staged_count = self.staged.as_ref().map(|staged| staged.count);
-        for queued in self.queue.drain(staged_count.unwrap_or(0)..).rev() {
+    pub fn discard_unsubmitted(&mut self) -> bool {
+        let submitted_count = self.pooled_write.as_ref().map(|pooled_write| pooled_write.count);
+        for queued in self.queue.drain(submitted_count.unwrap_or(0)..).rev() {
             if let Some(undo) = queued.undo {
                 self.producers.undo(undo);
             }
         }
         self.small_batches = Vec::new();
         self.queue.release_spare();
-        staged_count.is_some()
+        submitted_count.is_some()
     }
 
     /// Reverts the effects of `queue` on the producer state, and truncates any partially written

@@ -3,7 +3,7 @@
 //! | Topic | Module |
 //! | --- | --- |
 //! | Validating, queueing and writing batches | `append` |
-//! | Writes on another thread | `staged` |
+//! | Writes on another thread | `pooled_write` |
 //! | Whether writes bypass the page cache | `write_mode` |
 //! | Reads, from memory or as a job | `read` |
 //! | Appends through the journal | `journaled` |
@@ -41,11 +41,11 @@ mod compact;
 mod flush;
 mod journaled;
 mod mirrored;
+mod pooled_write;
 mod read;
 mod reclaim;
 mod remove;
 mod set_aside;
-mod staged;
 mod tier;
 mod truncate;
 mod truncate_job;
@@ -87,7 +87,7 @@ pub struct PartitionLog {
     /// The concatenated bytes of the small batches in the queue.
     small_batches: Vec<u8>,
     /// The first batches of the queue, while a job writes them.
-    staged: Option<Box<staged::Staged>>,
+    pooled_write: Option<Box<pooled_write::PooledWrite>>,
     /// The base offset of a segment that the next write job seals.
     roll_requested: Option<Offset>,
     is_truncating: bool,
@@ -260,7 +260,7 @@ impl PartitionLog {
             file_budget,
             direct_writes,
             traffic: write_mode::Traffic::default(),
-            staged: None,
+            pooled_write: None,
             roll_requested: None,
             is_truncating: false,
             has_readers: true,
@@ -372,7 +372,7 @@ impl PartitionLog {
     /// Whether a segment has the base offset `base`, including one that a write job is creating.
     pub fn has_segment_at(&self, base: Offset) -> bool {
         self.segments.iter().any(|segment| segment.base == base)
-            || self.staged.as_ref().is_some_and(|it| it.new_base == Some(base))
+            || self.pooled_write.as_ref().is_some_and(|it| it.new_base == Some(base))
     }
 
     /// Returns the number of local segments.
@@ -445,7 +445,7 @@ impl PartitionLog {
     /// Returns the number of open files, which the owner uses to enforce its limit.
     pub fn open_files(&self) -> usize {
         self.segments.iter().filter(|segment| segment.file.is_some()).count()
-            + usize::from(self.staged.is_some())
+            + usize::from(self.pooled_write.is_some())
     }
 
     /// Returns this log's current entries for the checkpoint files.

@@ -115,7 +115,7 @@ impl PartitionLog {
     /// the new name from that of an earlier deletion of the same partition.
     pub fn delete(self, unique: u128) -> RemoveJob {
         self.interrupt_compaction();
-        let pending_write = self.staged.map(|staged| staged.job);
+        let pending_write = self.pooled_write.map(|pooled_write| pooled_write.job);
         let parent = self.dir.parent().map(std::path::Path::to_owned).unwrap_or_default();
         let suffix = format!(".{unique:032x}{}", name::DELETED_DIR);
         let deleted_dir = parent.join(name::dir_with_suffix(&self.partition, &suffix));
@@ -136,7 +136,7 @@ impl PartitionLog {
     /// Rolls a new segment at the log end offset, and returns whether that succeeded. Callers retry
     /// later after a failure.
     pub(super) fn try_roll(&mut self, now: Now) -> bool {
-        if self.staged.is_some() || self.is_truncating {
+        if self.pooled_write.is_some() || self.is_truncating {
             return false;
         }
 

@@ -17,8 +17,8 @@ use super::{PartitionLog, ResetState};
 use crate::error::AppendError;
 use crate::log_dir::Checkpoint;
 use crate::recover;
+use crate::segment::index_copy;
 use crate::segment::lookup::check_entry;
-use crate::segment::mirror;
 use crate::segment::scan::{Scan, ScanDepth};
 use crate::segment::{Segment, name};
 
@@ -179,7 +179,7 @@ impl PartitionLog {
         for segment in &self.segments {
             let Some(pending) = segment.txn_index.pending_write() else { continue };
             let path = name::file(&self.dir, segment.base, name::TXN_INDEX);
-            let file = mirror::open(&*self.disk, &path, OpenMode::Create)?;
+            let file = index_copy::open(&*self.disk, &path, OpenMode::Create)?;
             pending.write(&*file)?;
             file.sync_data()?;
             self.disk.sync_dir(&self.dir)?;

@@ -92,7 +92,7 @@ impl PartitionLog {
             tail: TailCache::new(0),
             queue: Vec::new(),
             small_batches: Vec::new(),
-            staged: None,
+            pooled_write: None,
             flush_state: self.flush_state.clone(),
             failure: None,
             compaction_cancelled: None,

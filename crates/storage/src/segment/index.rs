@@ -23,7 +23,7 @@ use engine::capacity::ReleaseSpare;
 use engine::log::transactions::CompletedTransaction;
 use world::{Disk, File, OpenMode};
 
-use super::mirror;
+use super::index_copy;
 
 /// The number of entries per index that stay in memory after they are written. This covers 64 MiB
 /// of log at Kafka's default index interval.
@@ -309,7 +309,7 @@ impl<T: Entry> IndexView<T> {
         if self.file_entries == 0 {
             return Ok(None);
         }
-        let file = mirror::open(disk, path, OpenMode::Read)?;
+        let file = index_copy::open(disk, path, OpenMode::Read)?;
         let (mut low, mut high) = (0, self.file_entries);
         let mut found = None;
         while low < high {
@@ -343,7 +343,7 @@ impl<T: Entry> IndexView<T> {
     ) -> io::Result<bool> {
         const ENTRIES_PER_READ: usize = 512;
         if self.file_entries > 0 {
-            let file = mirror::open(disk, path, OpenMode::Read)?;
+            let file = index_copy::open(disk, path, OpenMode::Read)?;
             let (mut low, mut high) = (0, self.file_entries);
             while low < high {
                 let middle = low + (high - low) / 2;
@@ -368,7 +368,7 @@ impl<T: Entry> IndexView<T> {
     pub(crate) fn read_entries(&self, disk: &dyn Disk, path: &Path) -> io::Result<Vec<T>> {
         let mut entries = Vec::with_capacity(self.file_entries + self.cached.len());
         if self.file_entries > 0 {
-            let file = mirror::open(disk, path, OpenMode::Read)?;
+            let file = index_copy::open(disk, path, OpenMode::Read)?;
             let mut bytes = vec![0; self.file_entries * T::LEN];
             file.read_exact_at(&mut bytes, 0)?;
             entries.extend(bytes.chunks_exact(T::LEN).map(T::decode));

@@ -9,7 +9,7 @@
 //! | Reading batches for a fetch | `fetch` |
 //! | Appends that bypass the page cache | `direct` |
 //! | Recently verified batches | `cache` |
-//! | The copy of the transaction index | `mirror` |
+//! | The copy of the transaction index | `index_copy` |
 //! | Lookups by timestamp | `search` |
 
 use std::io;
@@ -28,8 +28,8 @@ pub(crate) mod cache;
 pub(crate) mod direct;
 pub(crate) mod fetch;
 pub(crate) mod index;
+pub(crate) mod index_copy;
 pub(crate) mod lookup;
-pub(crate) mod mirror;
 pub(crate) mod name;
 pub(crate) mod scan;
 pub(crate) mod search;

@@ -1,8 +1,8 @@
-//! Appends that a [`WriteJob`] performs on another thread (ADR 0021). A write is staged from the
+//! Appends that a [`WriteJob`] performs on another thread (ADR 0021). A pooled write lasts from the
 //! creation of its job until the log's owner calls [`PartitionLog::write`].
 //!
 //! The batches stay queued while the job writes them to the end of the active segment, or to a new
-//! segment. Reads and flushes ignore those bytes while the write is staged. More batches may be
+//! segment. Reads and flushes ignore those bytes until then. More batches may be
 //! queued meanwhile.
 
 use std::io;
@@ -20,7 +20,7 @@ use crate::segment::direct::DirectWriter;
 use crate::segment::{Segment, name};
 
 /// A write job whose result has not been applied to the log yet.
-pub(super) struct Staged {
+pub(super) struct PooledWrite {
     pub(super) job: WriteJob,
     /// The base offset of the segment that the job creates, if it creates one.
     pub(super) new_base: Option<Offset>,
@@ -34,7 +34,7 @@ pub(super) struct Staged {
 impl PartitionLog {
     /// Whether a write job was started, and [`Self::write`] has not completed it yet.
     pub fn has_write_job(&self) -> bool {
-        self.staged.is_some()
+        self.pooled_write.is_some()
     }
 
     /// Returns a job for the next write, unless that write is cheap enough to run inline: smaller
@@ -43,7 +43,7 @@ impl PartitionLog {
     /// Call [`Self::write`] after the job has run, or immediately if this returns `None`. Repeat
     /// both calls while batches are queued.
     pub fn write_job(&mut self, min_bytes: usize, now: Now) -> Option<WriteJob> {
-        if (self.queue.is_empty() && !self.is_roll_requested()) || self.staged.is_some() {
+        if (self.queue.is_empty() && !self.is_roll_requested()) || self.pooled_write.is_some() {
             return None;
         }
         let (new_base, count) = self.plan_run(&self.queue, now);
@@ -89,7 +89,8 @@ impl PartitionLog {
             None => Method::Cached(self.journal_target(base, position, bytes)),
         };
         let job = WriteJob::new(open, position, buffers.clone(), method);
-        self.staged = Some(Box::new(Staged { job: job.clone(), new_base, count, buffers, direct }));
+        self.pooled_write =
+            Some(Box::new(PooledWrite { job: job.clone(), new_base, count, buffers, direct }));
         Some(job)
     }
 
@@ -130,10 +131,10 @@ impl PartitionLog {
     /// all queued batches are dropped.
     pub(super) fn complete(
         &mut self,
-        staged: Staged,
+        pooled_write: PooledWrite,
         now: Now,
     ) -> Result<WriteSummary, AppendError> {
-        let Staged { job, new_base, count, buffers, direct } = staged;
+        let PooledWrite { job, new_base, count, buffers, direct } = pooled_write;
         job.run();
         let result = job.stop().expect("the job has run").and_then(|(file, result)| {
             self.set_active_file(file, new_base, direct);
@@ -163,19 +164,19 @@ impl PartitionLog {
         Ok(WriteSummary { end: self.state.end(), bytes, rolled: usize::from(new_base.is_some()) })
     }
 
-    /// Cancels the staged write. If its job has already started, this blocks to remove the bytes
+    /// Cancels the pooled write. If its job has already started, this blocks to remove the bytes
     /// that the job wrote.
-    pub(super) fn revert_staged(&mut self) {
-        let Some(staged) = self.staged.take() else { return };
-        if let Some(Ok((file, _))) = staged.job.stop() {
-            self.set_active_file(Arc::clone(&file), staged.new_base, staged.direct);
-            if let Err(error) = self.truncate_staged_bytes(&*file) {
+    pub(super) fn revert_pooled_write(&mut self) {
+        let Some(pooled_write) = self.pooled_write.take() else { return };
+        if let Some(Ok((file, _))) = pooled_write.job.stop() {
+            self.set_active_file(Arc::clone(&file), pooled_write.new_base, pooled_write.direct);
+            if let Err(error) = self.truncate_pooled_write(&*file) {
                 self.fail_truncation(&error);
             }
         }
     }
 
-    fn truncate_staged_bytes(&mut self, file: &dyn File) -> io::Result<()> {
+    fn truncate_pooled_write(&mut self, file: &dyn File) -> io::Result<()> {
         file.set_len(self.segments.back().map_or(0, |active| active.size))?;
         // Sync the truncation, because a flush may have synced the removed bytes. After a power
         // loss they must not reappear among another leader's batches.

@@ -23,7 +23,7 @@ pub(crate) fn open(disk: &dyn Disk, path: &Path, mode: OpenMode) -> io::Result<A
     if mode == OpenMode::Create && !disk.exists(&marker) {
         disk.open(&marker, mode)?;
     }
-    Ok(Arc::new(MirroredFile([index, disk.open(&copy, mode)?])))
+    Ok(Arc::new(FileWithCopy([index, disk.open(&copy, mode)?])))
 }
 
 /// Removes an index file, along with its copy if it has one.
@@ -34,9 +34,9 @@ pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.remove_file(path)
 }
 
-struct MirroredFile([Arc<dyn File>; 2]);
+struct FileWithCopy([Arc<dyn File>; 2]);
 
-impl File for MirroredFile {
+impl File for FileWithCopy {
     fn write_all_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         self.0.iter().try_for_each(|file| file.write_all_at(buffers, offset))
     }
