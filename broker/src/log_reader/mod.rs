@@ -3,8 +3,10 @@
 
 mod empty_batches;
 mod local;
+mod partition;
 mod reader;
 mod result;
+mod via_bucket;
 
 use std::rc::Rc;
 use std::sync::Arc;
