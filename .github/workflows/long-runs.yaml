@@ -31,6 +31,7 @@ jobs:
           - name: simulate
             arguments: --via-bucket --brokers 3 --jobs 4 --seeds ${{ github.run_number }}00000..${{ github.run_number }}20000
           - { name: test, arguments: scheduled }
+          - { name: timings, arguments: "" }
           - { name: exactly-once, arguments: "" }
           - { name: schemas, arguments: "" }
           - name: nemesis

@@ -66,7 +66,19 @@ fn lag_matches_kafka_consumer_groups_before_and_after_failover() -> Result<()> {
 }
 
 #[test]
-fn the_lag_in_time_is_accurate_to_a_second_and_ends_when_offsets_expire() -> Result<()> {
+fn the_lag_in_time_is_that_of_the_oldest_unread_record_and_ends_when_offsets_expire() -> Result<()>
+{
+    // Any other record would be off by at least 300 s.
+    check_lag_in_time(60.0)
+}
+
+#[test]
+#[ignore = "a benchmark; `cargo xtask timings` runs it"]
+fn benchmark_the_lag_in_time_is_accurate_to_a_second() -> Result<()> {
+    check_lag_in_time(1.0)
+}
+
+fn check_lag_in_time(tolerance_s: f64) -> Result<()> {
     let Some(kafka) = Kafka::find()? else { return Ok(()) };
     let settings = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500"];
     let cluster = Cluster::start(3, &settings)?;
@@ -90,9 +102,7 @@ fn the_lag_in_time_is_accurate_to_a_second_and_ends_when_offsets_expire() -> Res
         if scrape >= 3 {
             let error = reported.context("the time lag metric is missing")? - actual;
             println!("the lag is {actual} s; the metric is off by {error:.3} s");
-            // Any other record would be off by at least 300 s.
-            let tolerance = if cache::checks_time_limits() { 1.0 } else { 60.0 };
-            ensure!(error.abs() <= tolerance, "the error exceeds the tolerance");
+            ensure!(error.abs() <= tolerance_s, "the error exceeds the tolerance");
         }
     }
     compare(&kafka, &cluster, &[("shop", "orders", None)])

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::queue::{Job, Load};
-use super::{ROOT, SCHEDULED, UNOPTIMIZED};
+use super::{BENCHMARKS, ROOT, SCHEDULED, UNOPTIMIZED};
 
 /// Prefixes of the `directory/target` names of test executables that never wait in real time.
 const BACKGROUND: &[&str] = &["broker/quorum", "engine/", "model/", "sim/", "wire/"];
@@ -151,9 +151,16 @@ impl<'a> Jobs<'a> {
         for tests in executables.iter().filter(|tests| tests.name != END_TO_END) {
             let job = |stage| self.test(stage, &tests.name, tests.load(), tests);
             jobs.push(job(if product.contains(&tests.package_id) { "unit" } else { "tools" }));
-            if stdout(Command::new(&tests.path).args(["--list", "--ignored"]))?.contains(": test") {
+            if stdout(Command::new(&tests.path).args([
+                "--list",
+                "--ignored",
+                "--skip",
+                BENCHMARKS,
+            ]))?
+            .contains(": test")
+            {
                 let mut slow = job("slow");
-                slow.command.arg("--ignored");
+                slow.command.args(["--ignored", "--skip", BENCHMARKS]);
                 jobs.push(slow);
             }
             if PORTABLE.iter().any(|prefix| tests.name.starts_with(prefix)) {
@@ -210,7 +217,7 @@ impl<'a> Jobs<'a> {
     }
 
     fn end_to_end(&self, tests: &Executable) -> Result<Vec<Job>> {
-        let listed = stdout(Command::new(&tests.path).arg("--list"))?;
+        let listed = stdout(Command::new(&tests.path).args(["--list", "--skip", BENCHMARKS]))?;
         let mut names: Vec<&str> =
             listed.lines().filter_map(|it| it.strip_suffix(": test")).collect();
         let rank = |name: &str| LOADS.iter().take_while(|(part, _)| !name.contains(part)).count();

@@ -48,6 +48,9 @@ fn stage_parser() -> impl TypedValueParser<Value = String> {
         .map(|name| if name == "storm" { "simulate".to_owned() } else { name })
 }
 
+/// A part of the name of each test that only [`timings`] runs.
+const BENCHMARKS: &str = "::benchmark_";
+
 /// In a list of required tools, stands for root privileges.
 const ROOT: &str = "root";
 
@@ -130,13 +133,8 @@ pub(crate) fn timings(root: &Path) -> Result<()> {
         "--",
         "--test-threads=1",
     ];
-    let tests = [
-        "speed_test::",
-        "ten_thousand_partitions_are_planned",
-        "passes_the_order_scenario",
-        "the_lag_in_time",
-        "store_faults_are_retried",
-    ];
+    let tests =
+        ["--include-ignored", BENCHMARKS, "passes_the_order_scenario", "store_faults_are_retried"];
     command(root, "env", &[&cargo[..], &tests].concat())
 }
 

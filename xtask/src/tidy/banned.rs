@@ -26,8 +26,10 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
                 violations
                     .push(Violation::new(location(), "use ErrorReport to read or change a hint"));
             }
-            let is_in_full_suite = line.ends_with("`cargo xtask test` runs it\"]");
-            if !is_in_full_suite && markers.iter().any(|marker| line.contains(marker.as_str())) {
+            let has_runner = ["test", "timings"]
+                .iter()
+                .any(|command| line.ends_with(&format!("`cargo xtask {command}` runs it\"]")));
+            if !has_runner && markers.iter().any(|marker| line.contains(marker.as_str())) {
                 violations.push(Violation::new(location(), "finish the work, or file an issue"));
             }
             if line.contains(&format!("{}!", "select")) && !line.trim_start().starts_with("//") {

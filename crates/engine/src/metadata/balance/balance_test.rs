@@ -426,7 +426,8 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
 }
 
 #[test]
-fn ten_thousand_partitions_are_planned_in_milliseconds() {
+#[ignore = "a benchmark; `cargo xtask timings` runs it"]
+fn benchmark_ten_thousand_partitions_are_planned_in_milliseconds() {
     let mut cluster = Cluster::with_brokers(3);
     cluster.create("a", 5000, 3);
     cluster.create("b", 5000, 2);
@@ -447,10 +448,6 @@ fn ten_thousand_partitions_are_planned_in_milliseconds() {
     assert_eq!(moves, 10);
     let (moves, all) = timed_plan(&cluster, usize::MAX);
     assert!((6250..6400).contains(&moves), "{moves}");
-    // The time limits below are checked by `cargo xtask timings`, on an idle machine.
-    if std::env::var_os("CHECK_TIME_LIMITS").is_none() {
-        return;
-    }
     // The limits are ten times the duration on a slow machine.
     let timings = format!("balanced {balanced:?}, a round {round:?}, all {all:?}");
     println!("{timings}");

@@ -1,4 +1,4 @@
-//! Performance tests of controller operations that affect all partitions of a large cluster. An
+//! Benchmarks of controller operations that affect all partitions of a large cluster. An
 //! operation that takes longer than the quorum leader's lease can never be committed.
 
 use std::hint::black_box;
@@ -82,20 +82,19 @@ fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
 }
 
 #[test]
-fn decisions_cover_all_partitions_and_scale_linearly() {
-    let (small, large) = (decision_times(1000), decision_times(10_000));
-    // The time limits below are checked by `cargo xtask timings`, on an idle machine.
-    if std::env::var_os("CHECK_TIME_LIMITS").is_none() {
-        return;
-    }
-    check_min_isr_is_faster_than_reading_all_settings();
+#[ignore = "a benchmark; `cargo xtask timings` runs it"]
+fn benchmark_decisions_scale_linearly() {
+    let small = decision_times(1000);
+    let large = decision_times(10_000);
     for ((name, small), (_, large)) in small.into_iter().zip(large) {
         // Quadratic work would take a hundred times as long.
         assert!(large < small * 50, "{name}: {small:?}, then {large:?}");
     }
 }
 
-fn check_min_isr_is_faster_than_reading_all_settings() {
+#[test]
+#[ignore = "a benchmark; `cargo xtask timings` runs it"]
+fn benchmark_min_isr_is_faster_than_reading_all_settings() {
     let cluster = cluster(1000);
     let controller = Controller::new(&cluster.image, &cluster.settings);
     let min_isr_only = fastest(|| {
