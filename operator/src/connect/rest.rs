@@ -53,6 +53,8 @@ pub enum RestartScope {
     Failed,
     /// The instance, if it has failed.
     FailedInstance,
+    /// The instance, while its tasks go on.
+    Instance,
     /// One task.
     Task(u32),
 }
@@ -171,6 +173,7 @@ impl Rest {
             RestartScope::All => "/restart?includeTasks=true",
             RestartScope::Failed => "/restart?includeTasks=true&onlyFailed=true",
             RestartScope::FailedInstance => "/restart?onlyFailed=true",
+            RestartScope::Instance => "/restart",
             RestartScope::Task(id) => &format!("/tasks/{id}/restart"),
         };
         self.change("POST", &path(connector, action)).await

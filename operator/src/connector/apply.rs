@@ -48,6 +48,16 @@ impl Context<'_> {
                 }
                 result.map_err(|error| self.problem(error))?;
             }
+            (Step::RestartInstance, _) => {
+                self.memory.unassigned_since = None;
+                // The workers refuse this while they really wait for the instance's worker to return.
+                if let Err(error) = rest.restart(&name, RestartScope::Instance).await {
+                    return Err(applying(&format!(
+                        "the connector has no worker: {}",
+                        self.redactor.apply(&error.to_string())
+                    )));
+                }
+            }
             (Step::Remove, _) => rest.remove(&name).await.map_err(|error| self.problem(error))?,
             (Step::DeleteOffsets, _) => {
                 assert!(

@@ -55,6 +55,7 @@ pub(crate) struct Memory {
     last_transition: Option<apply::Transition>,
     /// The marker of the values that the workers lack, and since when.
     undelivered_since: Option<(String, Duration)>,
+    unassigned_since: Option<Duration>,
     outdated_tasks: Option<observe::OutdatedTasks>,
     /// Whether the tasks matched the connector and its spec, so that their configurations need not be read.
     are_tasks_current: bool,

@@ -132,6 +132,7 @@ impl<'a> Context<'a> {
             matches!(goal, Ok(Goal::Reached)) && has_same_references && outdated_for.is_none();
         Ok(Observed {
             exists,
+            unassigned_for: self.track_assignment(exists, report.connector.state),
             report,
             has_unresolved_reference,
             outdated_for,
@@ -140,6 +141,14 @@ impl<'a> Context<'a> {
             rejection: self.memory.change.rejection.clone(),
             is_restart_due,
         })
+    }
+
+    fn track_assignment(&mut self, exists: bool, state: State) -> Duration {
+        if !exists || !matches!(state, State::Unassigned | State::Restarting) {
+            self.memory.unassigned_since = None;
+            return Duration::ZERO;
+        }
+        self.now.tick - *self.memory.unassigned_since.get_or_insert(self.now.tick)
     }
 
     fn track_outdated_tasks(

@@ -15,6 +15,10 @@ use crate::security::secret::Data;
 /// How long a connector may take to create new tasks, before the old ones are stopped.
 const RECONFIGURATION_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How long an instance may be unassigned before it is restarted. A worker that retries its writes to the status topic can
+/// reorder them, and then reports a running instance as unassigned for good.
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// What the resource asks for.
 #[derive(Clone, Debug)]
 pub(super) enum Goal {
@@ -70,6 +74,8 @@ pub(super) struct Observed {
     pub(super) has_unresolved_reference: bool,
     /// For how long the tasks have kept the configuration before the last change, if they have.
     pub(super) outdated_for: Option<Duration>,
+    /// For how long the instance has been reported as unassigned or restarting.
+    pub(super) unassigned_for: Duration,
     pub(super) goal: Goal,
     pub(super) stage: Stage,
     /// Why the last attempt to reach this goal failed.
@@ -81,6 +87,7 @@ pub(super) struct Observed {
 pub(super) enum Step {
     SetState(DesiredConnectorState),
     RestartFailed,
+    RestartInstance,
     Validate,
     DeleteOffsets,
     Submit,
@@ -141,6 +148,9 @@ pub(super) fn plan(observed: &Observed, desired: DesiredConnectorState) -> Plan 
         Goal::Reached => match (observed.report.connector.state, desired) {
             (State::Stopped, Running | Paused) | (State::Paused, Running) => {
                 plan.steps.push(Step::SetState(desired));
+            }
+            _ if observed.unassigned_for > ASSIGNMENT_TIMEOUT => {
+                plan.steps.push(Step::RestartInstance);
             }
             _ => {}
         },

@@ -118,7 +118,10 @@ pub(super) fn readiness(
         .iter()
         .find(|task| ![State::from(desired), State::Failed].contains(&task.state))
     {
-        return applying(&format!("task {} is {}", task.id, task.state.as_str()));
+        let name = connector.metadata.name.as_deref().unwrap_or_default();
+        let hint =
+            format!("if that lasts, run `klamm connector restart {name} --task {}`", task.id);
+        return applying(&format!("task {} is {}; hint: {hint}", task.id, task.state.as_str()));
     }
     match desired {
         DesiredConnectorState::Running if report.tasks.is_empty() => {

@@ -48,6 +48,7 @@ fn observed(report: Report, goal: Goal, stage: Stage) -> Observed {
         report,
         has_unresolved_reference: false,
         outdated_for: None,
+        unassigned_for: Duration::ZERO,
         goal,
         stage,
         rejection: None,
@@ -104,6 +105,18 @@ fn tasks_with_the_previous_configuration_are_stopped() {
         assert!(super::observe::is_affected(std::slice::from_ref(&old), &old, &new));
         assert!(!super::observe::is_affected(&[Data::new()], &old, &new));
     }
+}
+
+#[test]
+fn an_instance_that_stays_unassigned_is_restarted_without_its_tasks() {
+    let steps = |seconds| {
+        let stale =
+            observed(report(State::Unassigned, Some(State::Running)), Goal::Reached, Stage::New);
+        plan::plan(&Observed { unassigned_for: Duration::from_secs(seconds), ..stale }, Running)
+            .steps
+    };
+    assert_eq!(steps(5), []);
+    assert_eq!(steps(60), [Step::RestartInstance]);
 }
 
 fn all_observations() -> Vec<Observed> {
@@ -184,6 +197,7 @@ fn no_plan_runs_what_must_rest_or_deletes_what_must_stay() {
                             || matches!(goal, Goal::Removed { .. })
                     }
                     Step::RestartFailed => may_run && observed.is_restart_due,
+                    Step::RestartInstance => !observed.unassigned_for.is_zero(),
                     Step::Validate => *stage == Stage::New,
                     Step::DeleteOffsets => {
                         deletes && report.has_no_live_task() && !stage.is_writing()

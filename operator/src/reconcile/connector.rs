@@ -149,7 +149,7 @@ async fn run(
             match guard.hold(connector.connector_name()).await {
                 Ok(()) => memory.handled = Some(version),
                 Err((_, error)) => {
-                    tracing::warn!(connect = %key, %error, "cannot pause a connector without workers")
+                    tracing::warn!(connect = %key, %error, "cannot pause a connector without workers");
                 }
             }
         }
