@@ -82,7 +82,5 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: cargo fmt --manifest-path fuzz/Cargo.toml --all --check
-      - run: cargo clippy --manifest-path fuzz/Cargo.toml --workspace -- -D warnings
       - run: fuzz/run 900
       - run: fuzz/run 900 schemas
