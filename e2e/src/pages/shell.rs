@@ -146,13 +146,15 @@ impl<'a> Shell<'a> {
 
     fn start(&self, block: &Block) -> Result<Job> {
         let state = self.state.path().join("restore");
+        // The next block may rewrite the file before a shell in the background has read it.
+        let restore = fs::read_to_string(&state)?;
         let state = state.display();
         let save = match block.mode {
             Mode::Background => String::new(),
             _ => format!(r#"trap '{{ export -p; printf "cd %q" "$PWD"; }} >"{state}"' EXIT"#),
         };
         let script = format!(
-            "cd '{}'\n. '{state}'\n{save}\nset -o allexport\n{}",
+            "cd '{}'\n{restore}\n{save}\nset -o allexport\n{}",
             self.dir.display(),
             block.script
         );
