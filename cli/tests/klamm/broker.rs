@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::process::{Ports, klamm, write};
+use crate::process::{Ports, Running, eventually, klamm, write};
 
 #[test]
 fn boot_id_is_read_from_the_configured_file() {
@@ -70,4 +70,41 @@ fn fenced_broker_does_not_touch_its_disk_and_exits_once_unfenced() {
         exit_status.is_some_and(|it| it.success()),
         "the broker did not exit cleanly: {exit_status:?}"
     );
+}
+
+#[test]
+fn a_command_passes_over_a_bootstrap_broker_that_is_starting() {
+    let dir = tempfile::tempdir().unwrap();
+    let ports = Ports::reserve(3);
+    let [starting, absent, serving] =
+        [0, 1, 2].map(|index| format!("127.0.0.1:{}", ports.first + index));
+    let start = |name: &str, address: &str, voters: &str| {
+        let config = format!(
+            "log.dirs={name}\nlisteners=PLAINTEXT://{address}\nklamm.http.listener=\nnode.id=1\n\
+             klamm.cluster.id=q1Sh-9_ISia_zwGINzRvyQ\ncontroller.quorum.voters=1@{address}{voters}\n"
+        );
+        let file = format!("{name}.properties");
+        write(&dir.path().join(&file), &config);
+        let broker =
+            Running::from(klamm(dir.path()).args(["broker", "--config", &file]).spawn().unwrap());
+        eventually("the broker listens", || std::net::TcpStream::connect(address).is_ok());
+        broker
+    };
+    let _starting = start("starting", &starting, &format!(",2@{absent}"));
+    let _serving = start("serving", &serving, "");
+    let bootstrap = format!("{starting},{serving}");
+    let output = klamm(dir.path()).args(["topic", "list", "-b", &bootstrap]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn a_broker_in_a_pod_logs_the_kind_of_its_fatal_error() {
+    let dir = tempfile::tempdir().unwrap();
+    write(&dir.path().join("file"), "");
+    for (setting, kind) in [("log.dirs=file", "Failed"), ("node.id=one", "InvalidConfig")] {
+        let mut broker = klamm(dir.path());
+        broker.args(["broker", "--set", setting]).env("KUBERNETES_SERVICE_HOST", "127.0.0.1");
+        let log = String::from_utf8(broker.output().unwrap().stderr).unwrap();
+        assert!(log.contains(&format!("exit reason: {kind}\nerror: ")), "{log}");
+    }
 }

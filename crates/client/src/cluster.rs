@@ -82,6 +82,8 @@ struct Inner {
     coordinators: RefCell<BTreeMap<(i8, String), i32>>,
     /// Whether a connection has ever succeeded. Until then, an unreachable broker is not retried.
     has_connected: Cell<bool>,
+    /// The index of the bootstrap address to try first. It moves on, because a starting broker accepts connections and then resets them.
+    next_bootstrap: Cell<usize>,
     observer: OnceCell<Observer>,
     retry_listener: OnceCell<RetryListener>,
 }
@@ -166,6 +168,7 @@ impl Cluster {
             metadata: RefCell::default(),
             coordinators: RefCell::default(),
             has_connected: Cell::new(false),
+            next_bootstrap: Cell::new(0),
             observer: OnceCell::new(),
             retry_listener: OnceCell::new(),
         };
@@ -348,7 +351,9 @@ impl Cluster {
         if let Some(open) = open {
             return Ok(open);
         }
-        let mut addresses = self.inner.options.bootstrap.clone();
+        let bootstrap = &self.inner.options.bootstrap;
+        let mut addresses = bootstrap.clone();
+        addresses.rotate_left(self.inner.next_bootstrap.get());
         if !self.inner.options.only_bootstrap {
             let cached = self.inner.metadata.borrow();
             addresses.extend(cached.brokers.values().map(address));
@@ -356,7 +361,14 @@ impl Cluster {
         let mut last_error = Error::BadAddress(String::new());
         for address in addresses {
             match self.connect(&address).await {
-                Ok(connection) => return Ok(connection),
+                Ok(connection) => {
+                    if let Some(index) =
+                        bootstrap.iter().rposition(|candidate| *candidate == address)
+                    {
+                        self.inner.next_bootstrap.set(index + 1);
+                    }
+                    return Ok(connection);
+                }
                 Err(error) => last_error = error,
             }
         }
