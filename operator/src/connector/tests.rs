@@ -351,7 +351,7 @@ fn one_stuck_partition_is_a_stall_also_for_a_new_operator() {
     assert_eq!(read(&mut tracker, 0, None).0, ConnectorReason::ProgressUnknown);
     assert_eq!(read(&mut tracker, 100, Some(0)).0, ConnectorReason::Advancing);
     assert_eq!(read(&mut tracker, 200, Some(1)).0, ConnectorReason::Advancing);
-    assert!(read(&mut tracker, 300, Some(2)).1.starts_with("t-1 has unread records"));
+    assert!(read(&mut tracker, 300, Some(2)).1.starts_with("t-1 has unread or aborted records"));
     assert_eq!(read(&mut Tracker::default(), 301, Some(3)).0, ConnectorReason::NoProgress);
 }
 
