@@ -89,9 +89,7 @@ fn a_drill_does_not_apply_the_standbys_retention_or_group_settings_to_the_primar
     east.run_klamm("group alter workers -c share.delivery.count.limit=7")?;
     follow(&west, &east, "--follow-log-start --wait")?;
     west.run_klamm("group alter workers -c share.delivery.count.limit=3")?;
-    wait_until("the record has expired", TIMEOUT, || {
-        Ok(west.run_klamm("consume orders -e")?.is_empty().then_some(()))
-    })?;
+    await_expiry(&west, "orders")?;
     west.run_klamm("mirror reverse m")?;
     west.produce("orders", "new\n")?;
     west.run_klamm("topic alter orders -c retention.ms=5400000")?;

@@ -74,6 +74,16 @@ pub(crate) fn assert_prints(cluster: &Cluster, command: &str, expected: &[&str])
     assert!(missing.is_empty(), "`{command}` lacks {missing:?}:\n{text}");
 }
 
+/// Waits until partition 0 is empty. A consumer cannot tell, because it fails if retention overtakes it.
+fn await_expiry(cluster: &Cluster, topic: &str) -> Result<()> {
+    wait_until(&format!("the records of {topic} have expired"), TIMEOUT, || {
+        let described: serde_json::Value =
+            serde_json::from_str(&cluster.run_klamm(&format!("topic describe {topic} -o json"))?)?;
+        let offset = |name: &str| described["partitions"][0][name].as_i64();
+        Ok((offset("end") > Some(0) && offset("start") == offset("end")).then_some(()))
+    })
+}
+
 /// Writes another key until the topic has no record of this one.
 fn compact_away(cluster: &Cluster, topic: &str, key: &str) -> Result<()> {
     wait_until(&format!("{key} is compacted away"), TIMEOUT, || {

@@ -92,9 +92,7 @@ fn verify_names_each_planted_difference() -> Result<()> {
     registry.send("PUT", "/config/relaxed", &json!({"compatibility": "NONE"}))?;
     expected.push("subject relaxed: compatibilityLevel");
     copy.run_klamm("topic alter emptied -c retention.ms=1")?;
-    wait_until("the records expire", TIMEOUT, || {
-        Ok(copy.run_klamm("consume emptied -e")?.is_empty().then_some(()))
-    })?;
+    await_expiry(&copy, "emptied")?;
     copy.run_klamm("topic alter emptied -c retention.ms=604800000")?;
     expected.push("emptied-0: this cluster has deleted offsets 0 to 1");
     copy.run_klamm("topic alter orders -c max.message.bytes=1000")?;
