@@ -36,6 +36,10 @@ const PREVIOUS_MAX: usize = 8;
 const CLAIM_ATTEMPTS: usize = 5;
 /// How often to check whether the first incarnation can start.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// What to do about brokers that another instance has replaced. Their manifests may name objects that it has deleted,
+/// and they would delete its objects as orphans.
+const CONTINUE_HINT: &str = "stop one of the two instances; to continue from the bucket's data, start brokers with \
+                             empty disks and klamm.tier.restore=true; a new cluster needs another prefix";
 
 /// The cluster incarnation that may write to and delete from the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,10 +136,7 @@ impl Owner {
             }
             Some(stored) => Ownership::Foreign(format!(
                 "this cluster was recovered, restored or recreated elsewhere, and that instance \
-                 owns the bucket (incarnation {} there, {} here); hint: stop one of the two; to \
-                 continue from the bucket's data, start these brokers with empty disks and \
-                 klamm.tier.restore=true; to give them the bucket as they are, remove the object \
-                 {KEY}, which loses the segments that the other instance has compacted or deleted",
+                 owns the bucket (incarnation {} there, {} here); hint: {CONTINUE_HINT}",
                 stored.incarnation.number, self.incarnation.number
             )),
         }
@@ -302,7 +303,17 @@ impl TieredStorage {
         for _ in 0..CLAIM_ATTEMPTS {
             let mut successor = claimant.clone();
             let condition = match self.requests.get(KEY.to_owned()).await {
-                Err(BucketError::NotFound(_)) => Condition::Absent,
+                Err(BucketError::NotFound(_)) => {
+                    if claim == Claim::Running
+                        && let Some(snapshot) = self.successor_snapshot(node, incarnation).await?
+                    {
+                        return Ok(Err(format!(
+                            "the bucket has no owner, but {snapshot} shows that a later instance of this cluster has \
+                             taken over its topics; hint: {CONTINUE_HINT}"
+                        )));
+                    }
+                    Condition::Absent
+                }
                 Err(error) => return Err(error),
                 Ok(object) => {
                     let stored = Owner::decode(&object.bytes);

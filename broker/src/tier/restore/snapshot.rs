@@ -209,6 +209,44 @@ impl TieredStorage {
         Ok(false)
     }
 
+    /// Returns the key of a snapshot by a cluster that was restored or recovered from this one, and so has taken over its
+    /// topics' objects. A cluster that only has the same ID shares no topic.
+    pub(in crate::tier) async fn successor_snapshot(
+        &self,
+        node: &Node,
+        incarnation: ClusterIncarnation,
+    ) -> Result<Option<String>, BucketError> {
+        let unreadable = |error: SnapshotError| {
+            BucketError::Refused(format!(
+                "the bucket cannot be claimed while {PREFIX} has an unreadable snapshot: {error}"
+            ))
+        };
+        for key in self.list_all(PREFIX).await?.into_iter().rev().take(CLEANUP_READS_MAX) {
+            let snapshot = match self.read_snapshot(node, &key).await {
+                Ok(snapshot) => snapshot,
+                Err(SnapshotError::Corrupt | SnapshotError::Bucket(BucketError::NotFound(_))) => {
+                    continue;
+                }
+                Err(SnapshotError::Bucket(error @ BucketError::Unavailable(_))) => {
+                    return Err(error);
+                }
+                Err(error) => return Err(unreadable(error)),
+            };
+            let is_later = snapshot
+                .content
+                .incarnation
+                .is_some_and(|other| other != incarnation && other.number >= incarnation.number);
+            if !is_later || snapshot.content.cluster_id != *node.cluster_id {
+                continue;
+            }
+            let other = snapshot.to_state(node).map_err(unreadable)?.image;
+            if node.state().image.topics().any(|topic| other.topic_by_id(topic.id).is_some()) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
+    }
+
     async fn list_all(&self, prefix: &str) -> Result<Vec<String>, BucketError> {
         let mut pages = self.requests.list(prefix.to_owned());
         let mut all = Vec::new();
