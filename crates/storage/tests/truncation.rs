@@ -227,8 +227,8 @@ fn truncation_of_committed_records_keeps_the_originals_as_a_stray() {
 
 #[test]
 fn truncated_records_are_kept_on_a_disk_without_room_for_their_whole_segment() {
-    // Only the removed part fits, only the part that stays, or nothing stays.
-    [95, 5, 0].into_iter().for_each(truncate_on_a_small_disk);
+    // Only the removed part fits, only the part that stays, nothing stays, or neither part fits.
+    [95, 5, 0, 50].into_iter().for_each(truncate_on_a_small_disk);
 }
 
 fn truncate_on_a_small_disk(to: i64) {
@@ -247,9 +247,15 @@ fn truncate_on_a_small_disk(to: i64) {
     fixture.log.complete_truncation(job.with_stray_dir(stray_dir.clone(), to).run()).unwrap();
 
     let (stay, removed) = records.split_at(usize::try_from(to).unwrap());
-    let first_file = fixture.disk.read_dir(&stray_dir).unwrap().remove(0);
-    let kept = fixture.disk.read(&stray_dir.join(first_file.name)).unwrap();
-    assert!(crate::harness::records_of(&[kept.into()]).ends_with(removed));
+    let files = fixture
+        .disk
+        .read_dir(&stray_dir)
+        .unwrap()
+        .into_iter()
+        .filter(|it| it.name != "partition.metadata");
+    let kept: Vec<_> =
+        files.map(|it| fixture.disk.read(&stray_dir.join(it.name)).unwrap().into()).collect();
+    assert!(crate::harness::records_of(&kept).ends_with(removed));
     assert_eq!(fixture.append(&LogFixture::batch(&["new"], NOW_MS)).base_offset, to);
     let (mut fixture, _) = fixture.kill().unwrap();
     assert!(fixture.records(0) == [stay, &[(to, "new".to_owned())]].concat());

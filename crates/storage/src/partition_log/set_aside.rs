@@ -1,6 +1,7 @@
 //! Saves the affected batches in a separate directory before a truncation removes committed
 //! records.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -12,6 +13,7 @@ use super::PartitionLog;
 use super::truncate::part_before;
 use crate::repair::append_range;
 use crate::segment::name;
+use crate::segment::scan::{Scan, ScanDepth};
 
 /// The room that a large copy leaves for the writes of other partitions.
 const HEADROOM_BYTES: u64 = 64 << 20;
@@ -87,12 +89,42 @@ impl PartitionLog {
                 disk.rename(&path, &name::file(aside, segment.base, name::LOG))?;
                 disk.sync_dir(aside)?;
             }
-            (Err(error), Err(_)) => return Err(error),
+            (Err(_), Err(_)) => return self.move_in_pieces(index, kept.size, aside),
         }
         let segment = &mut self.segments[index];
         segment.file = None;
         disk.rename(&replacement, &path)?;
         segment.size = kept.size;
+        Ok(())
+    }
+
+    /// Saves a segment's batches from the position `from` on, with room for only a part of them. Each piece becomes a
+    /// file, last one first, and is then cut off the segment.
+    fn move_in_pieces(&mut self, index: usize, from: u64, aside: &Path) -> io::Result<()> {
+        let disk = &*self.disk;
+        let segment = &mut self.segments[index];
+        let file = segment.open(disk, &self.dir)?;
+        let piece_bytes = disk.space(aside)?.available / 4;
+        let mut first_offsets = BTreeMap::new();
+        let mut scan =
+            Scan::new(&*file, from, segment.size, segment.base..segment.end, ScanDepth::Headers);
+        let mut position = from;
+        while let Ok(scanned) = scan.step()? {
+            if first_offsets
+                .last_key_value()
+                .is_none_or(|(start, _)| scan.position() - start > piece_bytes)
+            {
+                first_offsets.insert(position, scanned.header.base_offset);
+            }
+            position = scan.position();
+        }
+        for (start, offset) in first_offsets.into_iter().rev() {
+            copy_durably(disk, &*file, start..segment.size, &name::file(aside, offset, name::LOG))?;
+            disk.sync_dir(aside)?;
+            file.set_len(start)?;
+            segment.size = start;
+            file.sync_data()?;
+        }
         Ok(())
     }
 }
