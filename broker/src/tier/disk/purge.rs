@@ -39,7 +39,8 @@ impl Purger {
         Rc::new(Self { replicas, controller, is_busy: Cell::new(false) })
     }
 
-    /// Returns the deleted topics that take up space here, oldest first, and those that were protected last.
+    /// Returns the deleted topics that take up space here, oldest first. Those that would also lose records in the bucket
+    /// come later, and those that were protected last.
     pub(super) async fn measure(
         &self,
         tiered: &[TieredReplica],
@@ -66,7 +67,8 @@ impl Purger {
         let mut hidden: Vec<_> = state.image.hidden_topics().collect();
         hidden.sort_by_key(|topic| {
             let ownership = topic.deletion().and_then(|it| it.ownership.as_ref());
-            ownership.is_some_and(|it| it.protection != Protection::None)
+            let was_protected = ownership.is_some_and(|it| it.protection != Protection::None);
+            (was_protected, !topic.manifest_pointers.is_empty())
         });
         hidden
             .into_iter()

@@ -102,11 +102,14 @@ impl Reclaimer {
         let manager = Arc::clone(&self.replicas.logs);
         let (replicas, logs) = self.tiered_logs().await;
         let are_uploads_working = self.check_uploads(&replicas);
-        let deleted = self.purger.measure(&replicas, &logs, are_uploads_working).await;
-        let purgeable = deleted.iter().map(|it| it.bytes).sum();
+        let mut deleted = self.purger.measure(&replicas, &logs, are_uploads_working).await;
         let available = manager.volume_space().await.map(|space| space.available);
         let cache = self.tiers.disk_cache.bytes();
-        let disk = DiskUsage { cache, purgeable, ..manager.storage.usage(available) };
+        let mut disk = DiskUsage { cache, ..manager.storage.usage(available) };
+        let bytes_min =
+            reclaim::purge_bytes_min(&disk, deleted.iter().map(|it| it.bytes).collect());
+        deleted.retain(|it| it.bytes >= bytes_min);
+        disk.purgeable = deleted.iter().map(|it| it.bytes).sum();
 
         let plan = reclaim::plan(&disk, &logs, are_uploads_working);
 

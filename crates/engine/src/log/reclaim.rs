@@ -31,6 +31,8 @@ const THROTTLE_PERCENT: u64 = 65;
 /// The share of the space that can be freed, deleted topics included, at which those are purged.
 const PURGE_PERCENT: u64 = 80;
 const PAUSE_PERCENT: u64 = 90;
+/// No deleted topics are purged for a thousandth of the capacity.
+const NEGLIGIBLE_DIVISOR: u64 = 1000;
 /// The share of the buffer that may be written before the next plan.
 const REPLAN_PERCENT: u64 = 3;
 /// With a smaller share of the capacity as its buffer, a disk counts as full. Producers would
@@ -138,6 +140,19 @@ pub fn plan(disk: &DiskUsage, logs: &[TieredLog], are_uploads_working: bool) -> 
         pause_at: may_wait.then(|| capacity - percent(reusable, 100 - PAUSE_PERCENT)),
         replan_at: Some(disk.used.saturating_add(of_buffer(REPLAN_PERCENT))),
     }
+}
+
+/// Returns the size from which a deleted topic is worth its purge. The smaller ones together would free next to nothing.
+pub fn purge_bytes_min(disk: &DiskUsage, mut sizes: Vec<u64>) -> u64 {
+    let mut negligible = disk.capacity().unwrap_or(0) / NEGLIGIBLE_DIVISOR;
+    sizes.sort_unstable();
+    for size in sizes {
+        match negligible.checked_sub(size) {
+            Some(rest) => negligible = rest,
+            None => return size,
+        }
+    }
+    u64::MAX
 }
 
 /// Returns a share of `bytes`, rounded down.

@@ -96,3 +96,11 @@ fn deleted_topics_are_purged_late_but_before_writes_wait() {
         }
     }
 }
+
+#[test]
+fn small_topics_are_purged_only_if_they_add_up() {
+    let disk = DiskUsage { limit: Some(1_000_000), ..DiskUsage::default() };
+    assert_eq!(purge_bytes_min(&disk, vec![83]), u64::MAX);
+    assert_eq!(purge_bytes_min(&disk, vec![50_000, 83]), 50_000);
+    assert_eq!(purge_bytes_min(&disk, vec![83; 100]), 83);
+}
