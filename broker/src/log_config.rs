@@ -35,6 +35,7 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: Partiti
         compaction_lag_min_ms: topic.min_compaction_lag_ms,
         compaction_lag_max_ms: topic.max_compaction_lag_ms,
         tombstone_retention_ms: topic.delete_retention_ms,
+        undeleted_at_ms: None,
         delete: topic.cleanup_policy.delete,
         validate_compressed: topic.validate_compressed,
         direct_write_min_bytes: u32::try_from(broker.direct_write_min_bytes).ok(),

@@ -19,6 +19,9 @@ use crate::partition::{MirrorRole, Settings};
 const INTERNAL_TIERING: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("klamm.remote.copy.max.lag.ms", "60000")];
 
+/// A restored queue is past its failed jobs, so their dead letters must be at least as recent as the offsets.
+const DEAD_LETTER_COPY_LAG_MS: i64 = 30_000;
+
 /// The resolved configuration of the most recently requested topic, valid for one metadata state. A
 /// topic may have thousands of partitions, which are resolved consecutively.
 #[derive(Default)]
@@ -46,6 +49,7 @@ impl ReplicaManager {
         let (_, topic_config) =
             cache.0.get_or_insert_with(|| (id.topic, resolve_topic_config(state, topic)));
         let mut log = log_config(topic_config, &state.settings.broker, id);
+        log.undeleted_at_ms = topic.history.as_ref().and_then(|history| history.returned_at_ms);
         if topic.is_hidden() {
             log.retention_ms = None;
             log.retention_bytes = None;
@@ -77,7 +81,10 @@ impl ReplicaManager {
             partition_state: partition.clone(),
             delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),
             tier: topic.manifest_pointers.get(&id.index).copied(),
-            copy_lag_max_ms: topic_config.remote_copy_max_lag_ms,
+            copy_lag_max_ms: match topic_config.dead_letter_enable {
+                true => topic_config.remote_copy_max_lag_ms.min(DEAD_LETTER_COPY_LAG_MS),
+                false => topic_config.remote_copy_max_lag_ms,
+            },
             // Require both, so that unreadable settings never cause a deletion.
             delete_remote_data: !topic_config.remote_storage_enable
                 && topic_config.remote_log_delete_on_disable,

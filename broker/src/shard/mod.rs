@@ -191,7 +191,9 @@ impl PartitionListener for Shard {
         reset_to_remote_end(&self.remote_log, partition);
         self.mirrors.on_changed(partition);
         let epoch = partition.borrow().leader_epoch();
-        self.share.follow_leadership(id, is_leader.then_some(epoch));
+        // Workers cannot acknowledge the jobs of a deleted topic, so their locks must not expire.
+        let serves_queues = is_leader && !partition.borrow().is_hidden();
+        self.share.follow_leadership(id, serves_queues.then_some(epoch));
         match &*topic {
             CONSUMER_OFFSETS => self.groups.on_leadership_change(id, is_leader),
             TRANSACTION_STATE => self.transactions.coordinator.on_leadership_change(id, is_leader),

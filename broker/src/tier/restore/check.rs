@@ -20,6 +20,7 @@ use world::bucket::BucketError;
 
 use super::snapshot::SnapshotError;
 use crate::ids::PartitionId;
+use crate::metadata::State;
 use crate::node::Node;
 use crate::tier::read::load::decode_error;
 use crate::tier::{TieredStorage, key};
@@ -88,18 +89,30 @@ fn is_responsible(node: &Node, progress: &Progress) -> bool {
     node.leadership().is_active && image.incarnation().is_some() && has_state
 }
 
+/// Whether a topic was deleted, undeleted, purged, promoted or adopted, which a restore should not undo.
+fn is_snapshot_urgent(before: &State, now: &State) -> bool {
+    before.version != now.version
+        && before.image.topics().any(|old| {
+            now.image.topic_by_id(old.id).is_none_or(|new| {
+                new.name != old.name || new.active_link().is_some() != old.active_link().is_some()
+            })
+        })
+}
+
 /// Uploads snapshots and checks the bucket while this node is the active controller. Never returns.
 pub(crate) async fn keep_restorable(tiers: Arc<TieredStorage>, node: Arc<Node>) {
     let mut due_at = Duration::ZERO;
+    let mut seen = node.state();
     loop {
         tiers.clock.sleep(POLL_INTERVAL).await;
         let mut progress = tiers.restore_check.progress.lock().await;
         let now = tiers.clock.tick();
+        let before = std::mem::replace(&mut seen, node.state());
         if !is_responsible(&node, &progress) {
             *progress = Progress::default();
             *tiers.restore_check.report() = None;
             due_at = now;
-        } else if now >= due_at {
+        } else if now >= due_at || is_snapshot_urgent(&before, &seen) {
             tiers.run_round(&node, &mut progress, now + ROUND_TIME_MAX).await;
             // A cluster that is given the bucket has no backup until its first snapshot.
             due_at = if tiers.fence_reason().is_some() { now } else { now + SNAPSHOT_INTERVAL };

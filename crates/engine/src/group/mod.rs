@@ -214,6 +214,7 @@ impl Groups {
 
     /// Starts the timers of the restored members. Call it once the whole log has been replayed.
     pub fn finish_loading(&mut self, now: Now) -> Effects {
+        self.check_loaded_keys();
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         let mut records = Vec::new();
         let mut replies = Vec::new();

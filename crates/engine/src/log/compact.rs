@@ -262,6 +262,8 @@ pub struct CleanerPass {
     producers_with_retained_batch: BTreeSet<i64>,
     now_ms: i64,
     tombstone_retention_ms: i64,
+    /// No delete horizon counts as reached before this time.
+    horizon_min_ms: i64,
     /// Tombstones and transaction markers from this offset on are always retained.
     retain_tombstones_from: Offset,
     /// Batches from this offset on count as seen for the first time, even if they have a delete
@@ -290,6 +292,9 @@ impl CleanerPass {
             producers_with_retained_batch,
             now_ms,
             tombstone_retention_ms,
+            horizon_min_ms: config
+                .undeleted_at_ms
+                .map_or(i64::MIN, |at| at.saturating_add(tombstone_retention_ms)),
             retain_tombstones_from,
             ignore_horizons_from,
         }
@@ -366,7 +371,7 @@ impl CleanerPass {
 
     /// Whether a tombstone or marker has passed its delete horizon and is no longer needed.
     fn is_removable(&self, offset: Offset, horizon_ms: i64) -> bool {
-        self.now_ms >= horizon_ms && offset < self.retain_tombstones_from
+        self.now_ms >= horizon_ms.max(self.horizon_min_ms) && offset < self.retain_tombstones_from
     }
 
     /// Whether a batch's header must be kept even without records, because it is its producer's

@@ -200,3 +200,21 @@ fn marker_is_retained_while_its_transaction_has_data() {
         "no batch was retained since the last marker"
     );
 }
+
+#[test]
+fn tombstones_are_retained_anew_after_an_undelete() {
+    let config = LogConfig { undeleted_at_ms: Some(5000), ..config() };
+    let is_removable = |now_ms| {
+        let keys = OffsetMap::new(1 << 10);
+        CleanerPass::new(
+            keys,
+            AbortedTransactions::default(),
+            BTreeMap::new(),
+            Epochs::default(),
+            &config,
+            now_ms,
+        )
+        .is_removable(0, 100)
+    };
+    assert_eq!([5999, 6000].map(is_removable), [false, true]);
+}

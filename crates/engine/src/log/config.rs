@@ -49,6 +49,8 @@ pub struct LogConfig {
     pub compaction_lag_max_ms: i64,
     /// `delete.retention.ms`: how long tombstones are retained, so that consumers see the deletion.
     pub tombstone_retention_ms: i64,
+    /// When the topic was undeleted. Nobody could read its tombstones before, so their retention starts again.
+    pub undeleted_at_ms: Option<i64>,
     /// Whether `cleanup.policy` includes `delete`, which enables retention by time and size.
     pub delete: bool,
     /// Whether to decompress and validate every compressed batch, even if no topic setting requires
@@ -185,6 +187,7 @@ impl Default for LogConfig {
             compaction_lag_min_ms: 0,
             compaction_lag_max_ms: i64::MAX,
             tombstone_retention_ms: 86_400_000,
+            undeleted_at_ms: None,
             delete: true,
             validate_compressed: true,
             direct_write_min_bytes: Some(64 << 10),

@@ -21,6 +21,15 @@ pub(super) enum Moves {
     AwaitingTransaction,
 }
 
+/// After a restore, a key can have a hidden name that the older metadata knows nothing of.
+fn may_be_renamed(key: &TopicPartition, image: &Image) -> bool {
+    image.has_name_histories() || is_hidden(key)
+}
+
+fn is_hidden(key: &TopicPartition) -> bool {
+    visible_name(&key.topic) != &*key.topic
+}
+
 impl CommittedOffset {
     /// Returns the topic of an offset that is stored under `key`, unless that topic is erased.
     pub(super) fn topic<'a>(
@@ -40,7 +49,7 @@ impl CommittedOffset {
 
     /// Returns the offset's topic if the offset is misplaced.
     fn misplaced<'a>(&self, key: &TopicPartition, image: &'a Image) -> Option<&'a Arc<Topic>> {
-        if !image.has_name_histories() {
+        if !may_be_renamed(key, image) {
             return None;
         }
         self.topic(key, image).filter(|topic| topic.name != key.topic)
@@ -59,21 +68,28 @@ impl CommittedOffset {
 
     /// Whether the offset waits for a move, or for its topic's return, and so must stay as it is.
     pub(super) fn is_set_aside(&self, key: &TopicPartition, image: &Image) -> bool {
-        image.has_name_histories()
+        may_be_renamed(key, image)
             && self.topic(key, image).is_some_and(|it| it.is_hidden() || it.name != key.topic)
     }
 }
 
 /// Returns the other keys under which a partition's offset may still be stored, most recent first.
 pub(super) fn former_keys(partition: &TopicPartition, image: &Image) -> Vec<TopicPartition> {
-    let topic = image.topic(&partition.topic).filter(|it| !it.former_names().is_empty());
-    let Some(topic) = topic else { return Vec::new() };
+    let Some(topic) = image.topic(&partition.topic) else { return Vec::new() };
     let former = topic.former_names().iter().rev();
     let names = former.flat_map(|it| [Arc::clone(&it.name), hidden_name(&it.name, topic.id)]);
+    let names = names.chain([hidden_name(&topic.name, topic.id)]);
     names.map(|name| TopicPartition::new(name, partition.partition)).collect()
 }
 
 impl Groups {
+    /// Schedules the moves that a log needs if it is more recent than the metadata.
+    pub(super) fn check_loaded_keys(&mut self) {
+        if self.groups.keys().any(|group| self.offsets.group_offsets(group).keys().any(is_hidden)) {
+            self.moves = Moves::Due;
+        }
+    }
+
     /// Whether a misplaced offset is under one of these keys, or on its way there.
     pub(super) fn is_any_occupied<'a>(
         &self,

@@ -28,6 +28,20 @@ struct Model {
 }
 
 impl Model {
+    fn new() -> Self {
+        let settings = [("klamm.deleted.topic.retention.ms".to_owned(), "1".to_owned())];
+        let mut model = Self {
+            image: Image::default(),
+            settings: Settings::resolve(settings.into()).unwrap(),
+            groups: Groups::new(GroupConfig::default()),
+            log: Vec::new(),
+            expected: BTreeMap::new(),
+            pending: None,
+        };
+        model.apply(&[Record::Feature { name: METADATA_VERSION.into(), level: 8 }]);
+        model
+    }
+
     fn apply(&mut self, records: &[Record]) {
         for record in records {
             self.image.apply(record);
@@ -129,16 +143,7 @@ impl Model {
 proptest! {
     #[test]
     fn offsets_stay_with_their_topic(steps in prop::collection::vec((0..11, 0..2_usize, 0..2_usize), 1..80)) {
-        let settings = [("klamm.deleted.topic.retention.ms".to_owned(), "1".to_owned())];
-        let mut model = Model {
-            image: Image::default(),
-            settings: Settings::resolve(settings.into()).unwrap(),
-            groups: Groups::new(GroupConfig::default()),
-            log: Vec::new(),
-            expected: BTreeMap::new(),
-            pending: None,
-        };
-        model.apply(&[Record::Feature { name: METADATA_VERSION.into(), level: 8 }]);
+        let mut model = Model::new();
         for (number, (step, name, choice)) in (1..).zip(steps) {
             let name = NAMES[name];
             let controller = Controller::new(&model.image, &model.settings);
@@ -166,4 +171,23 @@ proptest! {
         let hidden = model.image.hidden_topics().filter(|it| model.expected.contains_key(&it.id));
         prop_assert_eq!(model.groups.offsets.group_offsets("g").len(), hidden.count(), "those do not expire");
     }
+}
+
+#[test]
+fn an_offset_returns_if_restored_metadata_lacks_the_deletion() {
+    let mut model = Model::new();
+    model.apply(&[Record::Topic { id: wire::Uuid([1; 16]), name: "a".into() }]);
+    model.commit("a", 5, false);
+    let uploaded = model.image.clone();
+    let deletion = Controller::new(&model.image, &model.settings)
+        .delete_topics(vec![TopicRef::Name("a".into())], 0);
+    model.apply(&deletion.records);
+    model.tick();
+    model.image = uploaded;
+    model.reload();
+    let effects = model.groups.finish_loading(NOW);
+    model.write(effects);
+    model.check();
+    model.tick();
+    assert!(!model.groups.offsets.group_offsets("g").keys().any(is_hidden));
 }
