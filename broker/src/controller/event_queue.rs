@@ -104,7 +104,8 @@ impl EventQueueRef {
                     return None;
                 }
             };
-            let (Decision { records, reply }, handovers) = decide(controller, changes);
+            let (Decision { mut records, reply }, handovers) = decide(controller, changes);
+            controller.correct_mirror_links(&mut records);
             let complete: Completion = Box::new(move |committed| {
                 if committed.is_ok() {
                     pending.add(&handovers);

@@ -10,6 +10,7 @@ mod parts;
 mod schemas;
 mod sources;
 mod stops;
+mod undeletes;
 mod verify;
 
 use std::time::Duration;

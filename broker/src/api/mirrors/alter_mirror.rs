@@ -32,6 +32,7 @@ async fn repair(
     change: AlterMirror,
 ) -> AlterMirrorResponse {
     let target = RepairTarget {
+        space: crate::controller::measure_space(ctx.controller(), &ctx.replicas().router).await,
         bounds: ctx.shard().mirrors.shared.log_bounds(&change.name),
         mirror: change.name,
         topic: request.topic.as_deref().map(str::to_owned),

@@ -126,8 +126,9 @@ fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<wire::T
         lineage.is_read_only = link.promotion.is_none();
         lineage.source_id = link.source_id;
         lineage.copied_ends = match &link.promotion {
-            Some(promotion) => promotion.ends.clone(),
-            None => vec![i64::MAX; topic.partitions.len()],
+            Some(promotion) if !promotion.ends.is_empty() => promotion.ends.clone(),
+            // A copy that was deleted and undeleted has no known ends.
+            _ => vec![i64::MAX; topic.partitions.len()],
         };
         for (index, end) in (0..).zip(&mut lineage.copied_ends) {
             *end = link.history.diverged_at.get(&index).map_or(*end, |at| *at.min(end));

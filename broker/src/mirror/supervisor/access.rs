@@ -160,7 +160,10 @@ impl Supervisor {
                 mirror.copied_acls.iter().filter(|acl| acl.resource_type == ResourceType::Group);
             groups.extend(copied.map(|acl| acl.resource_name.clone()));
         }
+        let topics = self.list_topics(source, true).await?.metadata.topics;
         let sync = AclSync {
+            topic_ids: topics.into_iter().map(|(name, topic)| (name, topic.id)).collect(),
+            allows_by_default: self.node.security.config.allow_by_default,
             name: Arc::clone(&self.name),
             selection: Arc::clone(&self.selection),
             acls,

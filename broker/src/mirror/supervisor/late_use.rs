@@ -46,7 +46,12 @@ impl Supervisor {
     }
 
     fn own_link<'a>(&self, image: &'a Image, topic: &str) -> Option<&'a MirrorLink> {
-        image.topic(topic)?.link.as_deref().filter(|link| link.mirror == self.name)
+        let link = image.topic(topic)?.link.as_deref()?;
+        // A link loses its mirror's name when its topic is deleted, and the topic may have returned since.
+        let was_own = link.mirror.is_empty()
+            && link.history.promoted_at_ms.is_some()
+            && self.mirror.history.promoted_ids.contains(&link.source_id);
+        (link.mirror == self.name || was_own).then_some(link)
     }
 
     /// Whether the source's topic should no longer be used.

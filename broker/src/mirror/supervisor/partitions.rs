@@ -5,7 +5,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use client::mirror_source::{Position, TopicListing, explain};
-use engine::metadata::{CONSUMER_OFFSETS, CheckedEpoch, Image, LogBounds, TopicProgress};
+use engine::metadata::{
+    CONSUMER_OFFSETS, CheckedEpoch, Image, LogBounds, Partition, TopicProgress,
+};
 use engine::mirror::{
     CatchUpEstimate, CopyLog, LedCopy, NameKind, PartitionEvidence, PartitionLag, Progress,
     SourceEpoch, SourceLog, Watched,
@@ -350,6 +352,9 @@ impl Supervisor {
                 let id = PartitionId { topic: topic.id, index };
                 let lag =
                     status.partitions.entry(id).or_insert_with(|| PartitionLag::new(asked_ms));
+                lag.on_truncation_epoch(
+                    topic.partition(index).and_then(Partition::truncation_epoch),
+                );
                 let log = logs.and_then(|logs| {
                     logs.get(&TopicPartition::new(Arc::clone(&topic.name), index))
                 });
@@ -359,7 +364,7 @@ impl Supervisor {
                 if let Some(report) = reports.get(&id) {
                     let is_deleted = log == Some(&SourceLog::Deleted);
                     if is_deleted {
-                        lag.on_source_end(report.high_watermark, asked_ms);
+                        lag.on_source_deleted(report.high_watermark, asked_ms);
                     }
                     let is_idle = (is_deleted || !report.is_copying) && !link.is_unconfirmed(image);
                     lag.on_end(
@@ -371,7 +376,7 @@ impl Supervisor {
                 let restarted_ms = link.history.restarted_at_ms.get(&index);
                 lag.complete_as_of_ms.take_if(|complete_ms| Some(&*complete_ms) < restarted_ms);
                 total += lag.records().unwrap_or(0);
-                complete_as_of_ms = complete_as_of_ms.min(lag.complete_as_of_ms);
+                complete_as_of_ms = complete_as_of_ms.min(lag.confirmed_as_of_ms());
                 if link.history.adoption.is_some() {
                     match status.bounds.get(&TopicPartition::new(Arc::clone(&topic.name), index)) {
                         Some(bounds) if bounds.source_start > bounds.copy_start => {

@@ -79,8 +79,10 @@ impl Supervisor {
         pass.items.extend(listing.problems().map(|(name, problem)| (name.clone(), vec![problem])));
         for (topic, _) in state.image.read_only_topics(&self.name) {
             if !listing.metadata.topics.contains_key(&*topic.name) {
-                let message =
-                    format!("topic {} is no longer in the source; its copy stays", topic.name);
+                let message = format!(
+                    "topic {} is no longer in the source; its copy stays, and may lack the last records",
+                    topic.name
+                );
                 let deleted = Problem { reason: ProblemReason::SourceTopicDeleted, message };
                 pass.items.entry(topic.name.to_string()).or_insert(vec![deleted]);
             }

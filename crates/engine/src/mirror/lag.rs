@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::Offset;
+use crate::{LeaderEpoch, Offset};
 
 /// How many earlier ends of a source partition are remembered.
 const SAMPLES_MAX: usize = 16;
@@ -22,6 +22,9 @@ pub struct PartitionLag {
     /// Everything that the source had at this time has been copied.
     pub complete_as_of_ms: Option<i64>,
     measured_since_ms: i64,
+    is_source_deleted: bool,
+    /// The epoch in which the local log was last shortened.
+    truncation_epoch: Option<LeaderEpoch>,
 }
 
 impl PartitionLag {
@@ -33,11 +36,38 @@ impl PartitionLag {
             end: None,
             complete_as_of_ms: None,
             measured_since_ms: now_ms,
+            is_source_deleted: false,
+            truncation_epoch: None,
         }
     }
 
     /// Records the source's high watermark.
     pub fn on_source_end(&mut self, end: Offset, now_ms: i64) {
+        if self.is_source_deleted {
+            *self = Self { truncation_epoch: self.truncation_epoch, ..Self::new(now_ms) };
+        }
+        self.add_sample(end, now_ms);
+    }
+
+    /// Records that the source lacks the topic. Until it returns, nothing after `local_end` is waited for.
+    pub fn on_source_deleted(&mut self, local_end: Offset, now_ms: i64) {
+        self.is_source_deleted = true;
+        self.add_sample(local_end, now_ms);
+    }
+
+    /// Records when the local log was last shortened, which may have removed what was complete.
+    pub fn on_truncation_epoch(&mut self, epoch: Option<LeaderEpoch>) {
+        if std::mem::replace(&mut self.truncation_epoch, epoch) != epoch {
+            self.complete_as_of_ms = None;
+        }
+    }
+
+    /// Like `complete_as_of_ms`, but it also holds if the source undeletes its topic.
+    pub fn confirmed_as_of_ms(&self) -> Option<i64> {
+        self.complete_as_of_ms.filter(|_| !self.is_source_deleted)
+    }
+
+    fn add_sample(&mut self, end: Offset, now_ms: i64) {
         self.source_end = Some(end);
         self.samples.pop_back_if(|(last, _)| *last == end);
         if self.samples.len() == SAMPLES_MAX {
@@ -113,5 +143,20 @@ mod tests {
         let mut update =
             |lag, at| estimate.update(lag, Duration::from_secs(at)).map(|it| it.as_secs());
         assert_eq!([update(100, 0), update(90, 1), update(500, 2)], [None, Some(9), None]);
+    }
+
+    #[test]
+    fn a_deleted_source_or_a_shortened_log_proves_nothing() {
+        let mut lag = PartitionLag::new(0);
+        lag.on_source_deleted(2, 10);
+        lag.on_end(2, true);
+        assert_eq!((lag.millis(10), lag.confirmed_as_of_ms()), (0, None));
+        lag.on_source_end(7, 20);
+        lag.on_end(2, true);
+        assert_eq!(lag.confirmed_as_of_ms(), None);
+        lag.on_end(7, true);
+        assert_eq!(lag.confirmed_as_of_ms(), Some(20));
+        lag.on_truncation_epoch(Some(LeaderEpoch(1)));
+        assert_eq!(lag.confirmed_as_of_ms(), None);
     }
 }

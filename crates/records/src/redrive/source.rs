@@ -69,8 +69,10 @@ impl Source {
 
     /// Returns `None` if the record is not a dead letter of this topic.
     pub(super) fn origin(&self, letter: &ConsumedRecord) -> Option<Origin> {
-        let has_same_id =
-            self.metadata.as_ref().is_some_and(|it| header(letter, "topic.id") == Some(it.id));
+        let has_same_id = header(letter, "topic.id").is_some_and(|id: Uuid| {
+            self.metadata.as_ref().is_some_and(|it| it.id == id)
+                || (id == self.lineage.source_id && !id.is_zero())
+        });
         header::<String>(letter, "topic").filter(|it| *it == self.name || has_same_id)?;
         Some(Origin {
             offset: header(letter, "offset")?,
@@ -141,7 +143,10 @@ impl Source {
         let is_copy = is_foreign
             && self.lineage.is_copy(partition, offset)
             && (time.is_some() || topic_id == Some(self.lineage.source_id));
+        // A record that was lost here and copied back has a later epoch.
+        let may_have_returned = self.lineage.is_copy(partition, offset);
         let is_original = |record: &ConsumedRecord| match time {
+            Some(time) if may_have_returned && record.timestamp == time => true,
             _ if !is_copy => record.leader_epoch <= leader_epoch,
             Some(time) => record.timestamp == time,
             None => record.timestamp <= letter.timestamp,

@@ -3,7 +3,7 @@
 //! A mirror deletes only the ACLs that it owns. A reversed mirror also owns those that its
 //! predecessors copied, and leaves each cluster's own ACLs where they are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use wire::acl::{Acl, Permission, ResourceType};
@@ -11,6 +11,7 @@ use wire::mirror::{Problem, ProblemReason};
 use wire::ownership::{Object, ObjectKind};
 
 use super::ItemResults;
+use crate::ids::TopicId;
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::image::{FormerMirror, Mirror};
 use crate::metadata::record::Record;
@@ -29,6 +30,10 @@ pub struct AclSync {
     pub selection: Arc<Selection>,
     /// All ACLs of the source.
     pub acls: Vec<Acl>,
+    /// The IDs of the source's topics, read after its ACLs.
+    pub topic_ids: BTreeMap<String, TopicId>,
+    /// Whether this cluster allows everything on a topic without ACLs.
+    pub allows_by_default: bool,
     /// The source's matching groups.
     pub groups: Vec<String>,
     /// What the source remembers of its mirrors from this cluster.
@@ -73,7 +78,7 @@ impl Controller<'_> {
         let listed: Vec<&str> = sync.groups.iter().map(String::as_str).collect();
         let names = Names {
             selection: &sync.selection,
-            topics: self.image.mirrored_topics(&sync.name).map(|(topic, _)| &*topic.name).collect(),
+            topics: self.topics_with_acls(&sync.name, mirror),
             groups: sync.selection.groups_with_acls(&sync.acls, &listed),
         };
         let literal: BTreeSet<&Acl> = self.image.security().acls.iter().map(|acl| &**acl).collect();
@@ -83,7 +88,14 @@ impl Controller<'_> {
         };
         let (ignored, shared): (Vec<Acl>, Vec<Acl>) =
             sync.acls.iter().cloned().partition(is_sources_own);
-        let wanted = names.expand(&shared);
+        let mut wanted = names.expand(&shared);
+        self.restrict_orphaned_copies(
+            sync,
+            mirror,
+            &names.topics,
+            &mut wanted,
+            &mut decision.reply,
+        );
         let mut local: Vec<Acl> =
             self.image.security().acls.iter().map(|acl| Acl::clone(acl)).collect();
         let in_effect = names.expand(&local);
@@ -151,6 +163,67 @@ impl Controller<'_> {
         }
         decision.records.extend(self.mirror_record(&sync.name, next));
         decision
+    }
+
+    /// Returns the topics whose ACLs follow: the mirror's, and its former copies that were deleted and undeleted here.
+    fn topics_with_acls(&self, name: &str, mirror: &Mirror) -> Vec<&str> {
+        let with_copied: BTreeSet<&str> =
+            mirror.copied_acls.iter().filter_map(|acl| topic_of(acl)).collect();
+        let topics = self.image.visible_topics().filter(|topic| match &topic.link {
+            Some(link) if link.mirror.is_empty() => with_copied.contains(&*topic.name),
+            Some(link) => *link.mirror == *name,
+            None => false,
+        });
+        topics.map(|topic| &*topic.name).collect()
+    }
+
+    /// Gives nobody new access to a copy whose topic the source no longer has. The name may belong to others there.
+    fn restrict_orphaned_copies(
+        &self,
+        sync: &AclSync,
+        mirror: &Mirror,
+        topics: &[&str],
+        wanted: &mut BTreeSet<Acl>,
+        results: &mut ItemResults,
+    ) {
+        let is_orphaned = |name: &&str| {
+            let link = self.image.topic(name).and_then(|topic| topic.link.as_ref());
+            !link.zip(sync.topic_ids.get(*name)).is_some_and(|(link, id)| link.is_from(*id))
+        };
+        let orphans: BTreeSet<&str> = topics.iter().copied().filter(is_orphaned).collect();
+        let is_for_orphan = |acl: &Acl| {
+            topic_of(acl).is_some_and(|name| orphans.contains(name)) && !has_moved(mirror, acl)
+        };
+        let is_new_grant = |acl: &Acl| {
+            is_for_orphan(acl)
+                && acl.permission == Permission::Allow
+                && !mirror.copied_acls.contains(acl)
+        };
+        for acl in wanted.extract_if(.., is_new_grant) {
+            report(
+                results,
+                &acl,
+                ProblemReason::LocalAcls,
+                "it is not copied, because the source no longer has the topic that was copied",
+            );
+        }
+        let copied =
+            || mirror.copied_acls.iter().map(|acl| &**acl).filter(|acl| is_for_orphan(acl));
+        wanted.extend(copied().filter(|acl| acl.permission == Permission::Deny).cloned());
+        if sync.allows_by_default {
+            let guarded: BTreeSet<_> = wanted.iter().map(topic_of).collect();
+            let last: Vec<Acl> =
+                copied().filter(|acl| !guarded.contains(&topic_of(acl))).cloned().collect();
+            for acl in last {
+                report(
+                    results,
+                    &acl,
+                    ProblemReason::LocalAcls,
+                    "it stays, because everyone could read the copy without it",
+                );
+                wanted.insert(acl);
+            }
+        }
     }
 
     /// Creates ACLs for a client. Until a mirror finds them in its source too, they are this cluster's
@@ -256,6 +329,11 @@ fn withhold_revoked(
             "it was revoked here, but the source still has its copy; hint: delete it there, or add it here",
         );
     }
+}
+
+/// Returns the topic of an expanded ACL.
+fn topic_of(acl: &Acl) -> Option<&str> {
+    (acl.resource_type == ResourceType::Topic).then_some(&acl.resource_name)
 }
 
 /// Whether an expanded ACL is for a topic or group that was cut over, and so no longer follows.

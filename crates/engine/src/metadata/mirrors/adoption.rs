@@ -3,6 +3,7 @@
 //! After a reversal, that link is the source's. If a promoted copy follows its source again, it is the
 //! topic's own.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::Properties;
@@ -10,6 +11,7 @@ use wire::mirror::StopReason;
 use wire::ownership::{Object, ObjectKind};
 
 use super::SourceTopic;
+use crate::ids::LeaderEpoch;
 use crate::metadata::controller::Controller;
 use crate::metadata::image::{Adoption, CommonEnd, Mirror, MirrorLink, Topic};
 use crate::metadata::record::Resource;
@@ -41,17 +43,25 @@ impl<'a> FormerLinks<'a> {
         if self.is_reversal() { self.of_source } else { self.own }
     }
 
-    fn adoption(self, partitions: usize) -> Adoption {
+    fn adoption(self, topic: &Topic) -> Adoption {
         let Some(latest) = self.latest() else { return Adoption::default() };
         let shared_until_ms = if self.is_reversal() {
             latest.history.promoted_at_ms
         } else {
             latest.complete_as_of_ms
         };
-        let common_ends = (0..)
-            .take(partitions)
-            .filter_map(|index| Some((index, self.common_end(latest, index)?)));
-        Adoption { shared_until_ms, common_ends: common_ends.collect() }
+        let common_ends: BTreeMap<i32, CommonEnd> = (0..)
+            .take(topic.partitions.len())
+            .filter_map(|index| Some((index, self.common_end(latest, index)?)))
+            .collect();
+        // A former source that was restored lacks tombstones that it once had.
+        let has_lost_shared = common_ends.iter().any(|(index, end)| {
+            let lost_from = end.local_epoch.and_then(|local| {
+                topic.partition(*index)?.truncated_since(Some(LeaderEpoch(local.epoch)))
+            });
+            lost_from.is_some_and(|offset| offset < end.offset)
+        });
+        Adoption { shared_until_ms: shared_until_ms.filter(|_| !has_lost_shared), common_ends }
     }
 
     fn common_end(self, latest: &MirrorLink, index: i32) -> Option<CommonEnd> {
@@ -108,7 +118,7 @@ impl Controller<'_> {
             }
         }
         if source.empty_local != Some(topic.id) {
-            link.history.adoption = Some(former.adoption(topic.partitions.len()));
+            link.history.adoption = Some(former.adoption(topic));
         }
         link.settings = self.inherited_settings(mirror, topic, source, former);
     }

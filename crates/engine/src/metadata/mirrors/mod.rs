@@ -10,6 +10,7 @@
 mod acls;
 mod adoption;
 mod groups;
+mod losses;
 mod progress;
 mod promotion;
 mod repair;

@@ -8,6 +8,7 @@ use wire::ownership::{Change, Object, ObjectKind};
 
 use super::MirrorError;
 use crate::ids::{LeaderEpoch, Offset, TopicPartition};
+use crate::metadata::capacity::{Capacities, FILL_MAX_PERCENT, Room};
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::features::LEVEL_MIRROR_HISTORY;
 use crate::metadata::image::{LogTruncation, MirrorLink, Partition, Topic};
@@ -28,6 +29,8 @@ pub struct RepairTarget {
     pub now_ms: i64,
     /// The partitions that were just read in both clusters.
     pub bounds: BTreeMap<TopicPartition, LogBounds>,
+    /// The brokers' disks.
+    pub space: Capacities,
 }
 
 /// Where a partition starts and ends in both clusters.
@@ -71,6 +74,7 @@ impl Controller<'_> {
         }
         let mut records = Vec::new();
         let mut report = RepairReport::default();
+        let mut room = target.space.room(self.image, FILL_MAX_PERCENT);
         let topics = self.image.read_only_topics(&target.mirror);
         for (topic, link) in topics
             .filter(|(topic, _)| target.topic.as_deref().is_none_or(|name| *name == *topic.name))
@@ -82,13 +86,18 @@ impl Controller<'_> {
             for index in indexes {
                 let bounds =
                     target.bounds.get(&TopicPartition::new(Arc::clone(&topic.name), index));
-                match self.plan_repair(topic, link, index, bounds.copied()) {
+                let planned =
+                    self.plan_repair(topic, link, index, bounds.copied()).and_then(|repair| {
+                        reserve(repair, topic, index, &target.space, &mut room)?;
+                        Ok(repair)
+                    });
+                match planned {
                     Ok(repair) => {
                         records.extend(apply(repair, topic, index, &mut next, target.now_ms));
                         report.repaired.push(format!(
                             "{}-{index}: {}",
                             topic.name,
-                            describe(repair)
+                            describe(repair, link.history.diverged_at.get(&index).copied())
                         ));
                     }
                     Err(cause) => report.refused.push(format!("{}-{index}: {cause}", topic.name)),
@@ -134,7 +143,8 @@ impl Controller<'_> {
         index: i32,
         bounds: Option<LogBounds>,
     ) -> Result<Repair, String> {
-        const DELETE: &str = "save what you need, and delete the topic here to copy it again";
+        const DELETE: &str = "save what you need, and delete the topic here to copy it again; to keep settings such as \
+                              its tiering, pause the mirror until you have created the topic with them";
         let partition = topic.partition(index).ok_or("there is no such partition")?;
         let overrides = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
         let is_compacted = self.settings.topic_lenient(&overrides).cleanup_policy.compact;
@@ -174,7 +184,36 @@ impl Controller<'_> {
     }
 }
 
-fn describe(repair: Repair) -> String {
+/// Takes the room for the records that are set aside, which stay on the disks while the source's take their place.
+fn reserve(
+    repair: Repair,
+    topic: &Topic,
+    index: i32,
+    space: &Capacities,
+    room: &mut Room,
+) -> Result<(), String> {
+    let Repair::Rewind(offset, bounds) = repair else { return Ok(()) };
+    let uploaded_end = topic.manifest_pointers.get(&index).map_or(0, |pointer| pointer.end);
+    let first = bounds.copy_start.max(uploaded_end);
+    let offsets_from = |start: Offset| u64::try_from(bounds.copy_end - start).unwrap_or(0);
+    let size = space.required((topic.id, index));
+    let bytes_per_offset = size.div_ceil(offsets_from(first).max(1));
+    let bytes = size.min(bytes_per_offset * offsets_from(offset.max(first)));
+    let replicas = &topic.partition(index).expect("the plan has checked it").replicas;
+    if let Some(full) = replicas.iter().find(|id| !room.fits(**id, bytes)) {
+        let refusal =
+            room.refusal(*full, TopicPartition::new(Arc::clone(&topic.name), index), bytes);
+        return Err(format!(
+            "its records cannot be set aside, because {refusal}; free space, or grow the volume"
+        ));
+    }
+    for id in replicas {
+        room.take(*id, bytes);
+    }
+    Ok(())
+}
+
+fn describe(repair: Repair, diverged_at: Option<Offset>) -> String {
     let Repair::Rewind(offset, bounds) = repair else {
         return "skip the records that the source has deleted, and abort the transactions that are open before them".to_owned();
     };
@@ -189,12 +228,11 @@ fn describe(repair: Repair) -> String {
             bounds.source_start - 1
         ));
     }
-    if offset == 0 && bounds.source_end < bounds.copy_end {
-        steps.push(format!(
-            "only this cluster has offsets {} to {}",
-            bounds.source_end,
-            bounds.copy_end - 1
-        ));
+    let shared_end =
+        diverged_at.unwrap_or(Offset::MAX).min(bounds.source_end).max(bounds.copy_start);
+    if offset == 0 && shared_end < bounds.copy_end {
+        steps
+            .push(format!("only this cluster has offsets {shared_end} to {}", bounds.copy_end - 1));
     }
     steps.push(format!("groups that run here go back to offset {offset}"));
     steps.join("; ")

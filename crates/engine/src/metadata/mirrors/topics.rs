@@ -14,8 +14,9 @@ use crate::ids::TopicId;
 use crate::metadata::capacity::Disks;
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::image::{Mirror, MirrorLink, Topic};
+use crate::metadata::record::Resource;
 use crate::metadata::topics::{NewPartitions, NewTopic};
-use crate::mirror::copied_settings;
+use crate::mirror::{COPIED_SETTINGS, copied_settings};
 
 /// A topic of the source.
 #[derive(Clone, Debug)]
@@ -108,7 +109,11 @@ impl Controller<'_> {
                     link.stopped.extend(indexes.map(|index| (index, StopReason::SourceRecreated)));
                     records.extend(self.link_record(local.id, link));
                 }
-                (Ok(link), Some(local)) => {
+                (Ok(mut link), Some(local)) => {
+                    // The source may have undeleted the topic.
+                    if link.source_id == source.id && !source.id.is_zero() {
+                        link.stopped.retain(|_, reason| *reason != StopReason::SourceRecreated);
+                    }
                     if source.partitions as usize > local.partitions.len() {
                         grown.push(NewPartitions {
                             topic: source.name.clone(),
@@ -203,6 +208,20 @@ impl Controller<'_> {
         }
     }
 
+    /// Returns the overrides that no mirror copies, such as the tiering, of the last copy that was deleted and is still kept.
+    fn own_settings_of_deleted(&self, source: &SourceTopic) -> Properties {
+        let copies = self.image.formerly_named(&source.name).into_iter().filter(|(topic, _)| {
+            topic.is_hidden() && topic.link.as_ref().is_some_and(|link| link.is_from(source.id))
+        });
+        let Some((topic, _)) = copies.max_by_key(|(_, deleted_at_ms)| *deleted_at_ms) else {
+            return Properties::new();
+        };
+        let mut overrides =
+            Properties::clone(&self.image.config(&Resource::Topic(Arc::clone(&topic.name))));
+        overrides.retain(|key, _| !COPIED_SETTINGS.contains(&key.as_str()));
+        overrides
+    }
+
     fn new_mirrored_topic(
         &self,
         mirror: &Mirror,
@@ -219,6 +238,7 @@ impl Controller<'_> {
             assignments: Vec::new(),
             configs: settings
                 .iter()
+                .chain(&self.own_settings_of_deleted(source))
                 .map(|(key, value)| (key.clone(), Some(value.clone())))
                 .collect(),
             random_bits: source.random_bits,
@@ -243,6 +263,15 @@ fn check_adoption(
     if source.empty_local != Some(local.id) && !mirror.spec.adopt_existing {
         return Err(
             "it has records on this cluster; hint: exclude it, or adopt existing topics if the source continues them",
+        );
+    }
+    let is_origin = source.former_link.as_ref().is_some_and(|link| link.source_id == local.id);
+    let is_other_copy = local.link.as_ref().is_some_and(|link| !link.is_from(source.id));
+    let was_undeleted =
+        local.history.as_ref().is_some_and(|history| history.returned_at_ms.is_some());
+    if was_undeleted && is_other_copy && !is_origin && source.empty_local != Some(local.id) {
+        return Err(
+            "it is an undeleted copy of another topic; hint: delete it again, and undelete it under another name",
         );
     }
     if local.partitions.len() > source.partitions as usize {

@@ -1,13 +1,15 @@
 //! Tests of the controller's decisions about mirrors.
 
+mod recoveries;
+
 use config::Properties;
 use wire::mirror::{ProblemReason, SourceSettings, StopReason};
 
 use super::*;
-use crate::metadata::AlterConfigs;
 use crate::metadata::image::Promotion;
 use crate::metadata::invariants_test::Cluster;
 use crate::metadata::record::Resource;
+use crate::metadata::{AlterConfigs, Capacities};
 
 fn request(operation: MirrorOperation, state: Option<MirrorState>) -> AlterMirror {
     let spec = MirrorSpec {
@@ -302,16 +304,17 @@ impl Cluster {
         self.repair_from(0)
     }
 
-    fn repair_from(&mut self, source: i64) -> RepairReport {
+    fn repair_from(&mut self, source_start: i64) -> RepairReport {
+        self.repair_within(LogBounds { source_start, ..Default::default() }, Capacities::default())
+    }
+
+    fn repair_within(&mut self, bounds: LogBounds, space: Capacities) -> RepairReport {
         let target = RepairTarget {
             mirror: "m".into(),
             topic: None,
             partition: None,
-            bounds: [(
-                crate::TopicPartition::new("t", 0),
-                LogBounds { source_start: source, ..Default::default() },
-            )]
-            .into(),
+            bounds: [(crate::TopicPartition::new("t", 0), bounds)].into(),
+            space,
             is_preview: false,
             now_ms: 9,
         };
