@@ -11,7 +11,7 @@ use super::queue::{Job, Load};
 use super::{BENCHMARKS, ROOT, SCHEDULED, UNOPTIMIZED};
 
 /// Prefixes of the `directory/target` names of test executables that never wait in real time.
-const BACKGROUND: &[&str] = &["broker/quorum", "engine/", "model/", "sim/", "wire/"];
+const BACKGROUND: &[&str] = &["engine/", "model/", "sim/", "wire/"];
 
 /// Prefixes of the test executables that run again with the system calls that macOS has.
 const PORTABLE: &[&str] = &["storage/", "broker/api"];

@@ -117,7 +117,6 @@ async fn assert_no_loss(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn corruption_of_any_file_of_one_of_three_replicas_loses_nothing() {
     for_each_file(&NODES, &async |cluster, _| {
         if cluster.start_failure(1).is_some() {
@@ -135,7 +134,6 @@ fn corruption_of_any_file_of_one_of_three_replicas_loses_nothing() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn corruption_of_any_file_of_the_only_replica_is_harmless_or_repairable() {
     for_each_file(&[1], &async |cluster, path| {
         let world = || cluster.simulation.world(cluster.host(1));
@@ -240,7 +238,6 @@ fn recovery_keeps_all_metadata_if_the_header_or_first_entry_is_corrupt() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn unread_corrupt_batch_is_found_and_replicated_again() {
     run_with(6321, &[("klamm.tail.cache.bytes", "0")], async |cluster| {
         cluster.wait_until_ready().await;

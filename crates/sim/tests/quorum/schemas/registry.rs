@@ -12,7 +12,6 @@ use crate::cluster::{NODES, run_with};
 use crate::tiers::bucket::SETTINGS;
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn concurrent_registrations_survive_crashes_with_distinct_ids() {
     for seed in 0..2 {
         run_with(seed, &ENABLED, async |cluster| {
@@ -71,7 +70,6 @@ fn concurrent_registrations_survive_crashes_with_distinct_ids() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn schemas_are_restored_from_the_bucket() {
     run_with(3, &[&ENABLED[..], &SETTINGS].concat(), async |cluster| {
         cluster.wait_until_ready().await;

@@ -18,7 +18,6 @@ use crate::cluster::{NODES, run_with};
 const TIERING_OFF: (&str, &str) = ("remote.storage.enable", "false");
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn remote_records_stay_readable_when_tiering_is_disabled_and_reenabled() {
     run_with(332, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -40,7 +39,6 @@ fn remote_records_stay_readable_when_tiering_is_disabled_and_reenabled() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn delete_on_disable_removes_remote_records() {
     run_with(370, &SETTINGS, async |cluster| {
         let via = cluster.wait_until_ready().await;
@@ -58,7 +56,6 @@ fn delete_on_disable_removes_remote_records() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn local_retention_changes_take_effect() {
     run_with(371, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -88,7 +85,6 @@ async fn set_rate(admin: &Admin, direction: &str, rate: Option<u64>) {
 
 /// There are six segments of a megabyte each, and the first is not delayed.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn uploads_and_downloads_respect_their_rate_limits() {
     const RATE: u64 = 100_000;
     let expected = Duration::from_secs(45)..Duration::from_secs(75);

@@ -97,7 +97,6 @@ fn new_cluster_restores_from_the_bucket() {
 
 /// The remaining metadata snapshot is so old that its manifests have been deleted.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn records_uploaded_after_the_last_snapshot_are_restored() {
     run_with(324, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -125,7 +124,6 @@ fn records_uploaded_after_the_last_snapshot_are_restored() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn cluster_waiting_for_its_restore_deletes_nothing() {
     run_with(325, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -152,7 +150,6 @@ fn cluster_waiting_for_its_restore_deletes_nothing() {
 
 /// The new cluster has the same ID as the old one, but none of its metadata.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn recreated_cluster_leaves_the_bucket_untouched() {
     run_with(326, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -182,7 +179,6 @@ fn recreated_cluster_leaves_the_bucket_untouched() {
 
 /// The copy starts from an old snapshot, whose manifests may have been deleted.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn read_only_copy_follows_the_bucket_without_changing_it() {
     run_with(327, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -215,7 +211,6 @@ fn read_only_copy_follows_the_bucket_without_changing_it() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn store_without_conditional_writes_needs_a_confirmed_takeover() {
     run_with(328, &SETTINGS, async |cluster| {
         cluster.bucket_faults.ignores_conditions.store(true, Ordering::Relaxed);
@@ -266,7 +261,6 @@ async fn restore_error(cluster: &Cluster) -> String {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn a_restore_waits_while_a_listing_hides_a_partition() {
     run_with(401, &SETTINGS, async |cluster| {
         upload_and_lose_disks(cluster).await;
@@ -280,7 +274,6 @@ fn a_restore_waits_while_a_listing_hides_a_partition() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn a_partition_without_manifests_is_restored_empty_only_on_confirmation() {
     run_with(402, &SETTINGS, async |cluster| {
         upload_and_lose_disks(cluster).await;
@@ -298,7 +291,6 @@ fn a_partition_without_manifests_is_restored_empty_only_on_confirmation() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn store_that_rejects_every_etag_needs_a_confirmed_takeover() {
     run_with(403, &SETTINGS, async |cluster| {
         cluster.bucket_faults.rejects_tags.store(true, Ordering::Relaxed);
@@ -315,7 +307,6 @@ fn store_that_rejects_every_etag_needs_a_confirmed_takeover() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn restore_recovers_acls_but_no_credentials_and_requires_an_authorizer() {
     use client::admin::{AclFilter, Operation, ResourceType};
 
@@ -346,5 +337,21 @@ fn restore_recovers_acls_but_no_credentials_and_requires_an_authorizer() {
             assert_eq!(cluster.topics(1).await.is_empty(), !is_secured);
         }
         assert_eq!(admin.describe_acls(&AclFilter::default()).await.unwrap(), [acl]);
+    });
+}
+
+#[test]
+fn a_restore_has_recent_dead_letters_and_deletions() {
+    run_with(8106, &SETTINGS, async |cluster| {
+        cluster.wait_until_ready().await;
+        cluster.create("erased").await;
+        let admin = create(cluster, 3, &[("errors.deadletterqueue.group.enable", "true")]).await;
+        produce(cluster, 0..1).await;
+        cluster.simulation.sleep(Duration::from_secs(70)).await;
+        admin.delete_topic("erased").await.unwrap();
+        cluster.simulation.sleep(Duration::from_secs(10)).await;
+        super::owners::restore(cluster).await;
+        assert_eq!(cluster.topics(1).await, [TOPIC]);
+        assert_records(cluster, 0, 1).await;
     });
 }

@@ -678,7 +678,6 @@ async fn random_faults(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn random_faults_lose_no_metadata_and_runs_are_deterministic() {
     let mut hashes: Vec<u64> = Vec::new();
     for seed in 50..56 {

@@ -26,7 +26,6 @@ async fn begin_transaction(
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn restore_preserves_commits_and_aborts_without_uploaded_markers() {
     let extra_settings = [
         super::metrics::HTTP,

@@ -339,7 +339,6 @@ fn the_restart_check_waits_until_a_voter_change_is_committed() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn node_keeps_asking_to_join_the_voters_if_the_leader_fails_midway() {
     // More than the log retains before a snapshot.
     const TOPICS: usize = 450;

@@ -34,7 +34,7 @@ async fn run_next_owner(cluster: &Cluster) {
     cluster.simulation.sleep(SNAPSHOT_TIME).await;
 }
 
-async fn restore(cluster: &Cluster) {
+pub(super) async fn restore(cluster: &Cluster) {
     cluster.set("klamm.tier.restore", "true");
     start_empty(cluster).await;
     cluster.simulation.sleep(RESTORE_TIME).await;
@@ -85,6 +85,39 @@ fn restored_cluster_does_not_take_the_bucket_a_second_time() {
         put(cluster, &[("owner".to_owned(), original.clone())]).await;
         admin.check_restore().await.unwrap();
         assert_eq!(bucket(cluster).get("owner").await.unwrap().bytes, original);
+    });
+}
+
+#[test]
+fn replaced_cluster_does_not_claim_a_bucket_that_has_lost_its_owner() {
+    run_with(8105, &SETTINGS, async |cluster| {
+        let swap_disks = async || {
+            for id in NODES {
+                cluster.kill(id);
+                cluster.swap_disk(id);
+            }
+            NODES.into_iter().for_each(|id| cluster.start(id));
+            cluster.wait_until_ready().await;
+            cluster.simulation.sleep(SNAPSHOT_TIME).await;
+        };
+        cluster.wait_until_ready().await;
+        create(cluster, 3, &[SHORT_COPY_LAG]).await;
+        produce(cluster, 0..10).await;
+        cluster.simulation.sleep(SNAPSHOT_TIME).await;
+        cluster.set("klamm.tier.restore", "true");
+        swap_disks().await;
+        produce(cluster, 10..20).await;
+        cluster.simulation.sleep(SNAPSHOT_TIME).await;
+
+        NODES.into_iter().for_each(|id| cluster.kill(id));
+        bucket(cluster).delete("owner").await.unwrap();
+        let objects = keys(cluster).await;
+        swap_disks().await;
+        assert_eq!(keys(cluster).await, objects);
+
+        swap_disks().await;
+        bucket(cluster).get("owner").await.expect("the restored cluster claims the bucket again");
+        assert_records(cluster, 0, 20).await;
     });
 }
 

@@ -52,7 +52,6 @@ fn recovery_point(cluster: &Cluster, partition: i32) -> Option<i64> {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn last_record_written_during_a_flush_is_flushed_later() {
     for seed in 0..12 {
         run_with(seed, &SETTINGS, async |cluster| {
@@ -106,7 +105,6 @@ fn shutdown_is_unclean_if_the_logs_cannot_be_closed() {
 /// If the broker were killed then, a missing entry would lose the log's start offset and recovery
 /// point.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn checkpoints_list_all_logs_while_some_are_still_loading() {
     for seed in 28..38 {
         run_with(seed, &[("klamm.shards", "2")], async |cluster| {

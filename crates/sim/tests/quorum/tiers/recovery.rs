@@ -63,7 +63,6 @@ fn uploads_unknown_to_a_recovered_quorum_are_found_in_the_bucket() {
 /// Covers a manifest pointer whose manifest still exists, one whose manifest is long deleted, and
 /// no pointer. The log start offset may be beyond every segment in that manifest.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn stale_replica_continues_after_the_end_of_the_remote_log() {
     let short_outage = (200, Duration::from_secs(20), 0);
     let long_outages = [(200, 0), (200, 300), (200, 400), (0, 0), (0, 400)];
@@ -216,7 +215,6 @@ async fn produce_keys(cluster: &Cluster, numbers: Range<usize>) {
 /// Otherwise no manifest would reference the remaining segments, and they would be deleted as
 /// orphans.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn compacted_log_does_not_skip_segments_without_a_manifest() {
     run_with(369, &SETTINGS, async |cluster| {
         cluster.start(DATA_BROKER);

@@ -235,6 +235,18 @@ impl Cluster {
         disk.remove_dir_all(Path::new(DATA_DIR)).expect("removes");
     }
 
+    /// Exchanges the data directory of a stopped broker for a second one, which is empty at first.
+    pub(crate) fn swap_disk(&self, id: i32) {
+        let disk = self.simulation.world(self.host(id)).disk;
+        let current = Path::new(DATA_DIR);
+        let [spare, moved] = ["spare", "moved"].map(|name| current.with_extension(name));
+        disk.rename(current, &moved).expect("renames");
+        if disk.exists(&spare) {
+            disk.rename(&spare, current).expect("renames");
+        }
+        disk.rename(&moved, &spare).expect("renames");
+    }
+
     /// Starts over with broker 1 as the only node.
     pub(crate) fn keep_only_first(&self) {
         for id in NODES {

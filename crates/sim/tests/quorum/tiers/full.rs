@@ -14,7 +14,6 @@ use crate::cluster::{NODES, run_with};
 /// Otherwise the disks would fill up too, because local segments expire only after all older remote
 /// ones.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn retention_still_deletes_from_a_full_bucket() {
     run_with(361, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;

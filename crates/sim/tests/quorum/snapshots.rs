@@ -49,7 +49,6 @@ fn lagging_voter_receives_a_snapshot() {
 /// If the voter exited instead, its next process would receive the same entries before anything
 /// could free space.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn voter_with_a_full_disk_waits_for_space() {
     // Together they exceed the preallocated blocks of the metadata log.
     const METADATA_CHANGES: usize = 200;

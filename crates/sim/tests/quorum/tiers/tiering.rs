@@ -119,7 +119,6 @@ fn max_timestamp_ignores_deleted_records() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn small_segments_of_a_quiet_topic_are_merged() {
     run_with(354, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -162,7 +161,6 @@ fn records_uploaded_early_are_deleted_from_followers_too() {
 
 /// There are no more writes, so no later flush would cover the segment.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn segment_closed_during_a_flush_is_uploaded() {
     for seed in 360..364 {
         run_with(seed, &SETTINGS, async |cluster| {
@@ -186,7 +184,6 @@ fn segment_closed_during_a_flush_is_uploaded() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn small_segments_are_kept_until_their_merge_is_committed() {
     let rare_retention = [("log.retention.check.interval.ms", "60000")];
     let settings: Vec<(&str, &str)> = SETTINGS.into_iter().chain(rare_retention).collect();
@@ -215,7 +212,6 @@ fn small_segments_are_kept_until_their_merge_is_committed() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn leader_killed_during_an_upload_leaves_no_gap_or_orphan() {
     for seed in 301..304 {
         run_with(seed, &SETTINGS, async |cluster| {
@@ -248,7 +244,6 @@ fn leader_killed_during_an_upload_leaves_no_gap_or_orphan() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn rejected_lost_and_delayed_bucket_requests_only_cause_delays() {
     for seed in 310..313 {
         run_with(seed, &SETTINGS, async |cluster| {
@@ -335,7 +330,6 @@ fn deleted_topic_is_removed_from_the_bucket() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn expired_and_deleted_records_are_removed_from_the_bucket() {
     run_with(331, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -393,7 +387,6 @@ fn writes_continue_during_a_bucket_outage_up_to_the_storage_limit() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn bucket_that_rejects_deletes_still_serves_uploads_and_reads() {
     run_with(341, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -479,7 +472,6 @@ fn remote_reads_neither_block_local_ones_nor_skip_records() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn deleted_key_stays_deleted_when_remote_compaction_is_interrupted() {
     const COMPACTED: [(&str, &str); 4] = [
         ("cleanup.policy", "compact"),
@@ -572,7 +564,6 @@ fn verification_finds_corrupt_truncated_and_missing_segments() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn corrupt_manifest_falls_back_to_its_predecessor() {
     run_with(352, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;

@@ -18,7 +18,6 @@ fn now_ms(cluster: &Cluster) -> i64 {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn orphans_are_deleted_on_request() {
     run_with(351, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -79,7 +78,6 @@ fn repeatedly_failing_uploads_do_not_block_orphan_cleanup() {
 
 /// From simulator seed 18833, where a clock had been twenty minutes ahead.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn orphan_with_a_future_timestamp_does_not_block_cleanup() {
     run_with(366, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;
@@ -101,7 +99,6 @@ fn orphan_with_a_future_timestamp_does_not_block_cleanup() {
 /// If compaction started over after each outage, it would never finish, and tombstones would never
 /// be removed.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn slow_remote_compaction_completes_despite_bucket_outages() {
     const KEYS: u8 = 40;
     const ROUNDS: usize = 16;

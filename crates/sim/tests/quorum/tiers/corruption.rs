@@ -145,7 +145,6 @@ fn partition_continues_after_its_newest_manifests_are_lost() {
 
 /// Small segments are merged in the bucket, so one object spans several local files.
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn a_damaged_object_is_uploaded_again_while_the_disk_has_its_records() {
     run_with(404, &SETTINGS, async |cluster| {
         cluster.wait_until_ready().await;

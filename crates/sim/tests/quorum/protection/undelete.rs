@@ -43,7 +43,6 @@ async fn committed_offset(admin: &Admin, group: &str) -> Option<i64> {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn tiered_topic_returns_whole_after_its_name_was_reused_and_a_disk_was_replaced() {
     run_with(8300, &[SETTINGS, SMALL].concat(), async |cluster| {
         cluster.wait_until_ready().await;
@@ -183,7 +182,6 @@ fn retention_waits_while_a_topic_is_deleted_also_across_a_restart() {
 }
 
 #[test]
-#[ignore = "slow; `cargo xtask test` runs it"]
 fn restore_keeps_a_deleted_topic_hidden_even_after_its_deadline() {
     run_with(8312, &[&SETTINGS[..], &[(ONE_DAY.0, "600000")]].concat(), async |cluster| {
         cluster.wait_until_ready().await;

@@ -37,3 +37,16 @@ fn acknowledgements_counts_and_dead_letters_return_with_the_topic() {
         assert!(dead_letters(cluster).await.into_iter().map(|it| it.value).eq([Some("c".into())]));
     });
 }
+
+#[test]
+fn a_lock_does_not_use_up_an_attempt_while_the_topic_is_deleted() {
+    with_share_group(8341, &[ONE_DAY], async |cluster, _| {
+        produce(cluster, "a").await;
+        let mut worker = Worker::new(cluster);
+        assert_eq!(worker.poll().await, [(0, 0, 1)]);
+        let id = delete(cluster, TOPIC).await;
+        sleep_secs(cluster, 60).await;
+        undelete(cluster, id, TOPIC).await;
+        assert_eq!(Worker::new(cluster).poll().await, [(0, 0, 1)]);
+    });
+}
