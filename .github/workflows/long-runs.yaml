@@ -52,6 +52,7 @@ jobs:
           - { name: e2e, arguments: --part 6/8 }
           - { name: e2e, arguments: --part 7/8 }
           - { name: e2e, arguments: --part 8/8 }
+          - { name: e2e, arguments: 96 112 --dist target/dist }
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
@@ -72,6 +73,8 @@ jobs:
         run: |
           "$CONDA/bin/conda" create --yes --override-channels --channel conda-forge --prefix "$RUNNER_TEMP/minio" minio-server=2025.01.20.14.49.07
           echo "$RUNNER_TEMP/minio/bin" >> "$GITHUB_PATH"
+      - if: contains(matrix.arguments, '--dist')
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run dist --output target/dist
       # Network namespaces, cgroups and the Kubernetes testbed need root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run ${{ matrix.name }} ${{ matrix.arguments }}
       - name: Make the cache readable

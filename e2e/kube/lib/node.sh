@@ -4,6 +4,7 @@
 node_run() { # node
   mkdir -p /run/sysctl /run/config
   node_keep_sysctls
+  node_mount_disks
   node_make_cgroup "$machine"
   node_configure_containerd "$1"
   node_configure_kubelet "$1"
@@ -156,6 +157,14 @@ node_make_disk() { # name size
     mount -o loop "$folder.img" "$folder"
     chmod 0777 "$folder"
   fi
+}
+
+# Mounts the disks that the node had before a power cut.
+node_mount_disks() {
+  local image
+  for image in /var/lib/sized/*.img; do
+    [ ! -e "$image" ] || mount -o loop "$image" "${image%.img}"
+  done
 }
 
 # What `testbed node` does, from outside.

@@ -26,7 +26,7 @@ pub struct Environment {
     script: Option<PathBuf>,
     /// The archive of the image under test, if it is not on the nodes already.
     pub image: Option<PathBuf>,
-    /// The output of `cargo xtask dist`, if the story is to install from it.
+    /// The output of `cargo xtask dist`, if scenarios are to install from it.
     pub dist: Option<PathBuf>,
 }
 

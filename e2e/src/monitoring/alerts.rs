@@ -72,6 +72,22 @@ impl<'a> Alerts<'a> {
         Ok(())
     }
 
+    /// Waits until no alert is pending or firing.
+    ///
+    /// # Errors
+    /// If one stays for `timeout`, and as [`Self::wait`].
+    pub fn wait_until_resolved(&self, timeout: Duration) -> Result<()> {
+        let mut active = Vec::new();
+        let result = wait_until_every(POLL_INTERVAL, "all alerts end", timeout, || {
+            active = Vec::from_iter(
+                self.prometheus.query_instant("ALERTS")?.into_iter().map(|alert| alert.metric),
+            );
+            Ok(active.is_empty().then_some(()))
+        });
+        result.with_context(|| format!("these alerts stay: {active:?}"))?;
+        self.wait(POLL_INTERVAL)
+    }
+
     /// Returns the alerts that have been in this state at any time.
     fn ever_in_state(&self, state: &str) -> Result<BTreeSet<String>> {
         let all = self

@@ -35,7 +35,7 @@ pub(super) struct Args {
     /// nodes.
     #[arg(long, value_name = "FILE")]
     image: Option<PathBuf>,
-    /// The output of `cargo xtask dist`, from which scenario 96 then installs.
+    /// The output of `cargo xtask dist`, from which scenario 96 installs, and to which upgrades lead.
     #[arg(long, value_name = "DIR")]
     dist: Option<PathBuf>,
     /// Leave the testbed and the operator running afterwards.

@@ -34,7 +34,12 @@ fn volume_name(ctx: &TestContext<'_>, node: usize) -> String {
 /// Creates a disk on the node and a PersistentVolume for it, and returns their shared name.
 pub(super) fn create_volume(ctx: &TestContext<'_>, node: usize) -> Result<String> {
     let name = volume_name(ctx, node);
-    set_disk_size(ctx, node, &name, 1)?;
+    create_named_volume(ctx, node, &name)?;
+    Ok(name)
+}
+
+pub(super) fn create_named_volume(ctx: &TestContext<'_>, node: usize, name: &str) -> Result<()> {
+    set_disk_size(ctx, node, name, 1)?;
     let node_affinity = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [format!("n{node}")] });
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": name },
@@ -44,8 +49,7 @@ pub(super) fn create_volume(ctx: &TestContext<'_>, node: usize) -> Result<String
             "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [node_affinity] }] } },
         },
     });
-    ctx.env().kubectl_with_input(&["apply", "-f", "-"], &volume.to_string())?;
-    Ok(name)
+    ctx.env().kubectl_with_input(&["apply", "-f", "-"], &volume.to_string()).map(drop)
 }
 
 fn set_disk_size(ctx: &TestContext<'_>, node: usize, name: &str, gib: usize) -> Result<()> {

@@ -25,6 +25,7 @@ mod listeners;
 mod monitoring;
 mod operations;
 mod operators;
+mod production;
 mod protection;
 mod quick_start;
 mod resizing;
@@ -60,7 +61,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     let is_any_of = |group: &[Scenario]| {
         selected.iter().any(|it| group.iter().any(|scenario| scenario.number == it.number))
     };
-    if is_any_of(upgrades::ALL) || is_any_of(story::ALL) {
+    if [upgrades::ALL, story::ALL, production::ALL].into_iter().any(is_any_of) {
         upgrades::build_release(upgrades::LATEST_RELEASE)?;
     }
     if is_any_of(&[security::MIGRATION]) {
@@ -69,11 +70,11 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     if is_any_of(quick_start::ALL) {
         quick_start::prepare()?;
     }
-    // The scenarios of mirrors and Connect check their own dashboard panels.
-    if is_any_of(monitoring::ALL) || selected.iter().any(|it| [93, 95].contains(&it.number)) {
+    // The scenarios of mirrors, Connect and production check their own panels or alerts.
+    if is_any_of(monitoring::ALL) || selected.iter().any(|it| [93, 95, 112].contains(&it.number)) {
         Prometheus::build()?;
     }
-    if [tiers::ALL, monitoring::ALL, story::ALL].into_iter().any(is_any_of) {
+    if [tiers::ALL, monitoring::ALL, story::ALL, production::ALL].into_iter().any(is_any_of) {
         S3Server::build()?;
     }
     Ok(())
@@ -81,7 +82,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
 
 /// Returns all scenarios, sorted by number.
 pub fn all() -> Vec<&'static Scenario> {
-    let groups: [&'static [Scenario]; 29] = [
+    let groups: [&'static [Scenario]; 30] = [
         install::ALL,
         clusters::ALL,
         listeners::ALL,
@@ -95,6 +96,7 @@ pub fn all() -> Vec<&'static Scenario> {
         resizing::ALL,
         failures::ALL,
         disks::ALL,
+        production::ALL,
         protection::ALL,
         upgrades::ALL,
         soak::ALL,

@@ -44,6 +44,32 @@ impl<'a> KubectlSession<'a> {
         Ok(session)
     }
 
+    /// With `--dist`, uses the release's programs from now on, and loads its image.
+    pub(super) fn unpack_dist(&self) -> Result<()> {
+        let Some(dist) = &self.stage.env().dist else { return Ok(()) };
+        let dist = dist.display();
+        let image = tempfile::NamedTempFile::new()?;
+        let path = image.path().display().to_string();
+        self.run(&format!(
+            "cd '{dist}' && sha256sum --check SHA256SUMS && tar -xzf klamm-*-linux-*.tar.gz -C $HOME \
+             && zstd -dc klamm-*.image.tar.zst >'{path}'"
+        ))?;
+        self.stage.env().run_testbed(&["load", &path]).map(drop)
+    }
+
+    /// With `--dist`, makes a script use the release's charts.
+    pub(super) fn with_dist_charts(&self, mut script: String) -> String {
+        if let Some(dist) = &self.stage.env().dist {
+            for chart in ["klamm-crds", "klamm-operator"] {
+                script = script.replace(
+                    &format!("charts/{chart}"),
+                    &format!("'{}'/{chart}-*.tgz", dist.display()),
+                );
+            }
+        }
+        script
+    }
+
     /// Runs a script and returns its output.
     pub(super) fn run(&self, script: &str) -> Result<String> {
         run(&mut self.command(script))

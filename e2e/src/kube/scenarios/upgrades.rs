@@ -74,7 +74,9 @@ fn documented_steps() -> Result<[String; 4]> {
 /// Installs this version's operator, and returns the broker image that it offers.
 pub(super) fn upgrade_operator(ctx: &TestContext<'_>) -> Result<String> {
     let [operator, ..] = documented_steps()?;
-    KubectlSession::new(ctx)?.run(&operator)?;
+    let session = KubectlSession::new(ctx)?;
+    session.unpack_dist()?;
+    session.run(&session.with_dist_charts(operator))?;
     wait_until("the brokers' upgrade is offered", SHORT_TIMEOUT, || {
         let object = ctx.get(KIND, "demo")?;
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();

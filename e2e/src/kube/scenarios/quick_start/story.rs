@@ -36,7 +36,7 @@ const BACKUP_TIME: Duration = Duration::from_secs(100);
 const WAIT_FOR_ALL: &str = "kubectl wait --for=condition=Ready klamm --all --timeout=300s";
 
 fn run(ctx: &TestContext<'_>, admin: &KubectlSession<'_>) -> Result<()> {
-    install(ctx, admin).context("installing")?;
+    install(admin).context("installing")?;
     let (store, team) = (Store::open(ctx.env())?, ctx.sibling("shop")?);
     let result = operate(ctx, admin, &store, &team);
     let closed = team.close();
@@ -86,19 +86,9 @@ fn expect(session: &KubectlSession<'_>, script: &str, expected: &str) -> Result<
     Ok(())
 }
 
-fn install(ctx: &TestContext<'_>, admin: &KubectlSession<'_>) -> Result<()> {
-    let mut helm = section("docs/kubernetes.md", "The operator")?.concat();
-    if let Some(dist) = &ctx.env().dist {
-        let (dist, image) = (dist.display(), tempfile::NamedTempFile::new()?);
-        let path = image.path().display().to_string();
-        admin.run(&format!(
-            "cd '{dist}' && sha256sum --check SHA256SUMS && tar -xzf klamm-*-linux-*.tar.gz -C $HOME \
-             && zstd -dc klamm-*.image.tar.zst >'{path}'"
-        ))?;
-        ctx.env().run_testbed(&["load", &path])?;
-        helm = helm.replace("charts/klamm-operator", &format!("'{dist}'/klamm-operator-*.tgz"));
-    }
-    admin.run(&helm)?;
+fn install(admin: &KubectlSession<'_>) -> Result<()> {
+    admin.unpack_dist()?;
+    admin.run(&admin.with_dist_charts(section("docs/kubernetes.md", "The operator")?.concat()))?;
     // This renews kubectl's cache, which lacks the category `klamm`.
     admin.run("kubectl api-resources").map(drop)
 }
