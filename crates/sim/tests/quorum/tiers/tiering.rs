@@ -258,7 +258,11 @@ fn rejected_lost_and_delayed_bucket_requests_only_cause_delays() {
             };
             cluster.simulation.set_bucket_faults(faults);
             produce(cluster, 0..400).await;
-            wait_for_local_deletion(cluster, &[1, 2, 3]).await;
+            // A fifth of the requests fail, and each failed upload backs off for up to a minute.
+            let is_done = |it: &Cluster| {
+                (1..=3).all(|id| matches!(local_segments(it, id)[..], [base] if base > 0))
+            };
+            cluster.wait_until(5 * CLEANUP_TIME, "old local segments are deleted", is_done).await;
             assert_records(cluster, 0, 400).await;
             cluster.simulation.sleep(CLEANUP_TIME).await;
             cluster.simulation.set_bucket_faults(BucketFaults::default());
