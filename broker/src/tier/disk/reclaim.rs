@@ -46,6 +46,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBES_MAX: usize = 64;
 /// How long a log keeps the records that the store has denied having, before it asks again.
 const HOLD_TIME: Duration = Duration::from_secs(5);
+/// How long a purge waits for the store to confirm copies that would free the space instead.
+const PURGE_DELAY: Duration = Duration::from_secs(30);
 
 /// The state of a deletion.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,6 +68,8 @@ struct Reclaimer {
     progress: i64,
     /// When it last changed, or no upload was urgent.
     progressed_at: Duration,
+    /// When a purge was first delayed since the disk came under pressure.
+    purge_delayed_at: Option<Duration>,
 }
 
 /// Frees disk space as needed. Never returns.
@@ -88,6 +92,7 @@ pub(crate) async fn reclaim_space(
         deletions: Rc::default(),
         progress: 0,
         progressed_at: clock.tick(),
+        purge_delayed_at: None,
     };
     loop {
         let interval = reclaimer.run_once().await;
@@ -101,6 +106,8 @@ impl Reclaimer {
     async fn run_once(&mut self) -> Duration {
         let manager = Arc::clone(&self.replicas.logs);
         let (replicas, logs) = self.tiered_logs().await;
+        let has_held_copies = self.tiers.is_bucket_in_doubt()
+            || self.deletions.borrow().values().any(|it| matches!(it, Deletion::HeldFrom(_)));
         let are_uploads_working = self.check_uploads(&replicas);
         let mut deleted = self.purger.measure(&replicas, &logs, are_uploads_working).await;
         let available = manager.volume_space().await.map(|space| space.available);
@@ -127,7 +134,9 @@ impl Reclaimer {
         } else {
             self.progressed_at = self.replicas.now().tick;
         }
-        self.purger.start(deleted, plan.purge_bytes);
+        if !self.delay_purge(&plan, has_held_copies) {
+            self.purger.start(deleted, plan.purge_bytes);
+        }
         for (log, to) in &plan.deletions {
             self.start_deletion(replicas[*log].id, logs[*log].uploaded[0].base..*to);
         }
@@ -142,6 +151,17 @@ impl Reclaimer {
             || (plan.is_under_pressure && disk.deleting > 0)
             || manager.storage.is_paused();
         if is_busy { BUSY_INTERVAL } else { INTERVAL }
+    }
+
+    /// Returns whether the plan's purge must wait. It cannot be undone, while clients retry their writes.
+    fn delay_purge(&mut self, plan: &ReclaimPlan, has_held_copies: bool) -> bool {
+        if !plan.is_under_pressure {
+            self.purge_delayed_at = None;
+        }
+        let now = self.replicas.now().tick;
+        plan.purge_bytes > 0
+            && has_held_copies
+            && now < *self.purge_delayed_at.get_or_insert(now) + PURGE_DELAY
     }
 
     /// Describes the tiered logs, without the segments whose copy in the bucket is in doubt.

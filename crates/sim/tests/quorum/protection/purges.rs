@@ -1,6 +1,7 @@
 //! Tests of when a deleted topic is erased.
 
 use engine::tier::ObjectKind;
+use world::simulated::BucketFaults;
 
 use super::*;
 use crate::cluster::{NODES, run_with};
@@ -62,5 +63,29 @@ fn disk_pressure_purges_the_oldest_topic_before_a_write_is_refused() {
         assert_eq!(errors.find(|line| !line.ends_with(" 0")), None);
         undelete(cluster, ids[1], TOPIC).await;
         assert_records(cluster, 0, 40).await;
+    });
+}
+
+#[test]
+fn a_restart_in_a_short_bucket_outage_purges_nothing() {
+    let limit = ("klamm.storage.limit.bytes", "8388608");
+    run_with(8322, &[&SETTINGS[..], &[ONE_DAY, limit]].concat(), async |cluster| {
+        let controller = cluster.wait_until_ready().await;
+        // The limit is 512 records.
+        create_on(cluster, controller, TOPIC, &NODES).await;
+        produce(cluster, 0..200).await;
+        let id = delete(cluster, TOPIC).await;
+        let admin = create(cluster, 3, &[("local.retention.bytes", "-2")]).await;
+        produce(cluster, 0..190).await;
+        sleep_secs(cluster, 30).await;
+
+        cluster.simulation.set_bucket_faults(BucketFaults { refused: 1000, ..Default::default() });
+        cluster.kill(3);
+        cluster.start(3);
+        produce(cluster, 190..280).await;
+        sleep_secs(cluster, 15).await;
+        cluster.simulation.set_bucket_faults(BucketFaults::default());
+        sleep_secs(cluster, 60).await;
+        assert_eq!(deleted_ids(&admin).await, [id]);
     });
 }
