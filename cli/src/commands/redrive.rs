@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use records::filter::Filter;
-use records::redrive::{self, Options, Summary, Unsent};
+use records::redrive::{self, OnLoss, Options, Summary, Unsent};
 
 use crate::failure::Failure;
 use crate::options::ConnectionArgs;
@@ -39,6 +39,12 @@ pub(crate) struct RedriveArgs {
     /// Skip dead letters that the topic refuses for their size or content
     #[arg(long)]
     skip_refused: bool,
+    /// Send letters again whose redriven records were lost, as in a restore
+    #[arg(long, conflicts_with = "skip_lost")]
+    resend_lost: bool,
+    /// Count letters as sent although their redriven records were lost
+    #[arg(long)]
+    skip_lost: bool,
     /// Write to a compacted topic, where old records replace newer values and bring back deleted keys
     #[arg(long)]
     allow_compacted: bool,
@@ -71,6 +77,11 @@ pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {
         group: args.group.clone(),
         filter: args.filter.clone(),
         skip_refused: args.skip_refused,
+        on_loss: match (args.resend_lost, args.skip_lost) {
+            (true, _) => OnLoss::Resend,
+            (false, true) => OnLoss::Skip,
+            (false, false) => OnLoss::Report,
+        },
         allow_compacted: args.allow_compacted,
         keep_partitions: args.keep_partitions,
         keep_timestamps: args.keep_timestamps,
@@ -113,6 +124,15 @@ pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {
         return Err(Failure::new(format!("cannot send {letters}")).hint(
             "fix the cause and run it again, or use --to; --skip-missing and --skip-refused give letters up",
         ));
+    }
+    if !summary.lost.is_empty() {
+        return Err(Failure::new("records of an earlier redrive were lost").hint(
+            "with the same destination, --resend-lost sends those letters again, even if some of their jobs were done; --skip-lost accepts the loss",
+        ));
+    }
+    if options.on_loss != OnLoss::Report && summary.unchecked.contains_key(options.destination()) {
+        return Err(Failure::new("cannot look for all lost records")
+            .hint("run it again when all partitions can be read"));
     }
     Ok(())
 }

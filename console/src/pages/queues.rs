@@ -189,7 +189,10 @@ pub(crate) async fn redrive(ctx: &Context) -> Result<Outcome> {
     })?;
     let sent = pluralize(summary.sent, "record");
     let has_work = summary.sent + summary.missing + summary.duplicates > 0;
-    let gaps = summary.gaps(&options.dead_letter_topic);
+    let mut gaps = summary.gaps(&options.dead_letter_topic);
+    if !summary.lost.is_empty() {
+        gaps.push("klamm redrive --resend-lost sends those letters again".to_owned());
+    }
     if summary.failed > 0 && !(dry_run && has_work) {
         return Err(failure(&options, &summary));
     } else if !dry_run || !(has_work || gaps.is_empty()) {

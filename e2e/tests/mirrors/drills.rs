@@ -198,3 +198,39 @@ fn a_topic_that_is_copied_again_names_the_standbys_settings_that_it_takes() -> R
     east.run_klamm("topic delete orders")?;
     wait_for(&east, "mirror status m", "retention.ms=3600000 was the source's own choice")
 }
+
+/// Has a queue fail all jobs of the topic `jobs`. Its dead letters go to `dlq.workers`.
+fn fail_jobs(cluster: &Cluster, group: &str) -> Result<()> {
+    cluster.configure_queue(group, &[])?;
+    cluster.run_klamm(&format!(
+        "group alter {group} -c errors.deadletterqueue.topic.name=dlq.workers"
+    ))?;
+    let mut consume = cluster.command(&format!("consume jobs -g {group} --queue -e"))?;
+    consume.args(["--exec", "exit 65"]).output()?;
+    Ok(())
+}
+
+#[test]
+fn a_redrive_that_a_repair_has_set_aside_is_reported_and_can_be_repeated() -> Result<()> {
+    let (east, west) = start_pair(&[])?;
+    east.run_klamm("topic create jobs -p 1")?;
+    east.create_dead_letter_topic("workers")?;
+    east.produce("jobs", "1\n2\n")?;
+    fail_jobs(&east, "workers")?;
+    fail_jobs(&east, "auditors")?;
+    wait_for(&east, "consume dlq.workers -e -f %o,", "0,1,2,3,")?;
+    follow(&west, &east, "--wait")?;
+    west.run_klamm("mirror failover m --yes")?;
+    assert_prints(&east, "redrive dlq.workers jobs", &["sent 2 records"]);
+    west.produce("jobs", "3\n4\n5\n")?;
+    follow(&east, &west, "--adopt-existing")?;
+    wait_for(&east, "mirror repair m --yes", "set the records from offset 2 on aside")?;
+    east.run_klamm("mirror cutover m --wait 1m")?;
+
+    let report = ["exit code 1", "jobs has lost records that were redriven from offsets 0 to 1"];
+    assert_prints(&east, "redrive dlq.workers jobs", &report);
+    east.run_klamm("redrive dlq.workers jobs --resend-lost --count 1")?;
+    east.run_klamm("redrive dlq.workers jobs")?;
+    assert_eq!(east.run_klamm("consume jobs -e -f %s,")?, "1,2,3,4,5,1,2,");
+    Ok(())
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::admin::ConfigResource;
 use client::partitioner::partition_for_key;
-use client::{Admin, ConsumedRecord, Producer, ProducerOptions, ProducerRecord};
+use client::{Admin, ConsumedRecord, Delivered, Producer, ProducerOptions, ProducerRecord};
 use wire::ErrorCode;
 use wire::record::{BatchBuilder, Codec};
 
@@ -24,6 +24,7 @@ pub(super) enum SendError {
 }
 
 pub(super) struct Destination {
+    pub(super) topic_id: wire::Uuid,
     partitions: u32,
     /// Whether the topic may be compacted, for all that this user can know.
     pub(super) may_be_compacted: bool,
@@ -39,7 +40,7 @@ impl Destination {
     /// Fails if the topic is missing, read-only, or compacted without the user's consent.
     pub(super) async fn open(admin: &Admin, options: &Options) -> Result<Self, Error> {
         let name = options.destination();
-        let partitions = find_topic(admin, name).await?.partitions.len().max(1) as u32;
+        let metadata = find_topic(admin, name).await?;
         // Progress that is stored on a standby no longer follows the source's.
         for name in [name, &options.dead_letter_topic] {
             if lineage(admin, name).await?.is_read_only {
@@ -76,7 +77,8 @@ impl Destination {
             Producer::new(admin.cluster().clone(), options)
         };
         Ok(Self {
-            partitions,
+            topic_id: metadata.id,
+            partitions: metadata.partitions.len().max(1) as u32,
             may_be_compacted: policy.is_none() && !options.allow_compacted,
             is_compacted,
             max_bytes: max_bytes
@@ -130,7 +132,10 @@ impl Destination {
     }
 
     /// Sends records, and returns the result of each.
-    pub(super) async fn send(&mut self, records: &[ProducerRecord]) -> Vec<Result<(), SendError>> {
+    pub(super) async fn send(
+        &mut self,
+        records: &[ProducerRecord],
+    ) -> Vec<Result<Delivered, SendError>> {
         let mut deliveries = Vec::new();
         for record in records {
             deliveries.push(match self.failed.get(&record.partition) {
@@ -144,7 +149,7 @@ impl Destination {
             let result = match async { delivery?.wait().await }.await.map_err(classify) {
                 // One record fails its whole batch.
                 Err(SendError::Refused(_)) => self.send_alone(record).await,
-                result => result.map(drop),
+                result => result,
             };
             if let Err(SendError::Failed(error)) = &result {
                 self.failed.insert(record.partition, error.clone());
@@ -154,7 +159,7 @@ impl Destination {
         results
     }
 
-    async fn send_alone(&self, record: &ProducerRecord) -> Result<(), SendError> {
+    async fn send_alone(&self, record: &ProducerRecord) -> Result<Delivered, SendError> {
         if let Some(error) = self.failed.get(&record.partition) {
             return Err(SendError::Failed(error.clone()));
         }
@@ -163,7 +168,7 @@ impl Destination {
             Err(error) if is_too_large(&error) => send(&self.compressing).await,
             result => result,
         };
-        result.map(drop).map_err(classify)
+        result.map_err(classify)
     }
 }
 

@@ -5,10 +5,17 @@
 //! loses none.
 
 mod destination;
+mod losses;
 mod progress;
 mod ranges;
+mod receipts;
 mod run;
 mod source;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use client::TopicPartition;
 
 pub use self::progress::{LetterState, Progress};
 pub use self::run::run;
@@ -16,6 +23,21 @@ use crate::filter::Filter;
 
 /// The most letters that a [`Summary`] names in each list.
 const NAMED_MAX: usize = 100;
+
+/// The offsets of each partition of the dead-letter topic.
+type Bounds = BTreeMap<TopicPartition, Range<i64>>;
+
+/// What to do about letters whose redriven records the destination has lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnLoss {
+    /// Name them. The user decides, because their jobs may have been done before the loss.
+    #[default]
+    Report,
+    /// Make them pending again.
+    Resend,
+    /// Count them as sent.
+    Skip,
+}
 
 /// What to send back.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +58,8 @@ pub struct Options {
     pub skip_missing: bool,
     /// Whether to give up records that the destination refuses for their size or content.
     pub skip_refused: bool,
+    /// What to do if records of earlier runs were lost.
+    pub on_loss: OnLoss,
     /// Whether the destination may be compacted.
     pub allow_compacted: bool,
     /// Whether records with a key keep their partition number.
@@ -79,6 +103,22 @@ pub struct Unsent {
     pub reason: String,
 }
 
+/// The letters of an earlier run, some or all of whose records were lost.
+#[derive(Clone, Debug, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Loss {
+    /// Their partition in the dead-letter topic.
+    pub partition: i32,
+    /// The offset of the first letter.
+    pub first_offset: i64,
+    /// The offset of the last letter.
+    pub last_offset: i64,
+    /// How many of the letters in between would be sent again, at most.
+    pub letters: i64,
+    /// The topic that has lost the records.
+    pub destination: String,
+}
+
 /// What a run has done.
 #[derive(Debug, Default, serde::Serialize)]
 pub struct Summary {
@@ -100,6 +140,10 @@ pub struct Summary {
     pub deleted: i64,
     /// The partitions of the dead-letter topic that were left out, because they have no leader.
     pub offline: Vec<i32>,
+    /// The earlier runs whose records were lost.
+    pub lost: Vec<Loss>,
+    /// Why the records of earlier runs could not be looked for, by destination.
+    pub unchecked: BTreeMap<String, String>,
     /// The first letters that were sent.
     pub letters: Vec<Letter>,
     /// The first letters that are missing, refused or failed.
@@ -110,12 +154,20 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Says which letters the run could not look at.
+    /// Says which letters the run could not look at or account for.
     pub fn gaps(&self, dead_letter_topic: &str) -> Vec<String> {
         let deleted = (self.deleted > 0).then(|| format!("up to {} letter(s) were deleted from {dead_letter_topic} before they were redriven", self.deleted));
         let offline = self.offline.iter().map(|index| {
             format!("{dead_letter_topic}-{index} has no leader, so its letters stay pending")
         });
-        deleted.into_iter().chain(offline).collect()
+        let lost = self.lost.iter().map(|Loss { partition, first_offset, last_offset, letters, destination }| {
+            format!("{destination} has lost records that were redriven from offsets {first_offset} to {last_offset} of {dead_letter_topic}-{partition} (up to {letters})")
+        });
+        let unchecked = self.unchecked.iter().map(|(topic, cause)| {
+            format!(
+                "cannot check whether {topic} still has the records of earlier redrives: {cause}"
+            )
+        });
+        deleted.into_iter().chain(offline).chain(lost).chain(unchecked).collect()
     }
 }

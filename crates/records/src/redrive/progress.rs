@@ -4,7 +4,7 @@
 //! pending letter. Earlier ones went back to the topic. The offset's metadata lists the exceptions:
 //!
 //! ```text
-//! v1 OFFSET PAGES LEADER_EPOCH TIME TOPIC_ID DESTINATION=RANGES ...
+//! v1 OFFSET PAGES LEADER_EPOCH TIME TOPIC_ID DESTINATION=RANGES ... @RECEIPT ...
 //! ```
 //!
 //! When that list grows long, it moves to a page: the same partition's offset in the group whose
@@ -19,12 +19,14 @@ use client::{Admin, TopicPartition};
 use wire::queue::REDRIVE_PREFIX;
 
 use super::ranges::Ranges;
+use super::receipts::{self, RECEIPT_PREFIX, Receipt};
 use crate::Error;
 
 /// The destination of letters that were given up. No topic has this name.
 pub(super) const SKIPPED: &str = "!";
-/// Leaves room for one more step within the default `offset.metadata.max.bytes` of 4,096.
-const PAGE_BYTES: usize = 2048;
+/// Leaves room for one more step and the receipts within the default `offset.metadata.max.bytes` of 4,096.
+const RECENT_BYTES: usize = 1400;
+const PAGE_BYTES: usize = 3500;
 
 /// The offsets that went to each destination.
 type Exceptions = BTreeMap<String, Ranges>;
@@ -54,6 +56,7 @@ struct PartitionProgress {
     has_moved: bool,
     paged: Exceptions,
     recent: Exceptions,
+    receipts: Vec<Receipt>,
 }
 
 impl PartitionProgress {
@@ -65,6 +68,24 @@ impl PartitionProgress {
         for (destination, ranges) in page {
             self.paged.entry(destination).or_default().extend(&ranges);
         }
+    }
+
+    /// Removes the exceptions for a new page, unless they are few.
+    fn take_page(&mut self) -> Option<Exceptions> {
+        let size = |(name, ranges): (&String, &Ranges)| name.len() + ranges.encode().len() + 2;
+        if self.recent.iter().map(size).sum::<usize>() <= RECENT_BYTES {
+            return None;
+        }
+        let mut page = Exceptions::new();
+        for (destination, ranges) in &mut self.recent {
+            let used = page.iter().map(size).sum::<usize>() + destination.len();
+            let taken = ranges.take_first(PAGE_BYTES.saturating_sub(used));
+            if !taken.is_empty() {
+                page.insert(destination.clone(), taken);
+            }
+        }
+        self.recent.retain(|_, ranges| !ranges.is_empty());
+        (!page.is_empty()).then_some(page)
     }
 
     fn clear_exceptions(&mut self) {
@@ -99,6 +120,7 @@ impl PartitionProgress {
         words.extend(
             self.recent.iter().map(|(destination, it)| format!("{destination}={}", it.encode())),
         );
+        words.extend(self.receipts.iter().map(Receipt::encode));
         CommittedOffset { offset: self.first_pending, leader_epoch: -1, metadata: words.join(" ") }
     }
 
@@ -108,9 +130,19 @@ impl PartitionProgress {
         if committed.metadata.is_empty() {
             return Some(progress);
         }
-        let mut words = committed.metadata.strip_prefix("v1 ")?.split(' ');
+        let (receipts, words): (Vec<_>, Vec<_>) = committed
+            .metadata
+            .strip_prefix("v1 ")?
+            .split(' ')
+            .partition(|word| word.starts_with(RECEIPT_PREFIX));
+        progress.receipts = receipts.into_iter().map(Receipt::decode).collect::<Option<_>>()?;
+        let mut words = words.into_iter();
         // After a reset, or a correction for lost records, the exceptions no longer apply.
         if words.next()? != committed.offset.to_string() {
+            progress.receipts.retain_mut(|receipt| {
+                receipt.letters.remove(committed.offset..i64::MAX);
+                !receipt.letters.is_empty()
+            });
             return Some(progress);
         }
         let Ok(pages) = words.next()?.parse() else { return None };
@@ -253,6 +285,48 @@ impl Progress {
         recent.entry(destination.to_owned()).or_default().insert(offsets);
     }
 
+    /// Makes those of the letters pending again that went to this destination.
+    pub(super) fn unmark(&mut self, partition: i32, letters: Range<i64>, destination: &str) {
+        let progress = self.partitions.entry(partition).or_default();
+        let mut implied = Ranges::default();
+        implied.insert(letters.start..progress.first_pending);
+        if !implied.is_empty() {
+            progress.exceptions().for_each(|(_, ranges)| implied.subtract(ranges));
+        }
+        progress.first_pending = progress.first_pending.min(letters.start);
+        // The pages are written anew.
+        progress.pages = 0;
+        let paged = std::mem::take(&mut progress.paged);
+        for (destination, ranges) in paged.into_iter().chain([(self.topic.clone(), implied)]) {
+            progress.recent.entry(destination).or_default().extend(&ranges);
+        }
+        if let Some(sent) = progress.recent.get_mut(destination) {
+            sent.remove(letters);
+        }
+    }
+
+    /// All receipts, with their partition of the dead-letter topic.
+    pub(super) fn receipts(&self) -> Vec<(i32, Receipt)> {
+        let partitions = self.partitions.iter();
+        partitions
+            .flat_map(|(index, progress)| progress.receipts.iter().map(|it| (*index, it.clone())))
+            .collect()
+    }
+
+    pub(super) fn add_receipt(&mut self, partition: i32, new: Receipt) {
+        let receipts = &mut self.partitions.entry(partition).or_default().receipts;
+        match receipts.last_mut() {
+            Some(last) if last.started_ms == new.started_ms && last.can_extend(&new) => {
+                last.extend(new);
+            }
+            _ => receipts.push(new),
+        }
+    }
+
+    pub(super) fn drop_receipt(&mut self, partition: i32, receipt: &Receipt) {
+        self.partitions.entry(partition).or_default().receipts.retain(|it| it != receipt);
+    }
+
     /// Stores a partition's progress.
     pub(super) async fn store(
         &mut self,
@@ -262,23 +336,29 @@ impl Progress {
     ) -> Result<(), Error> {
         let progress = self.partitions.entry(partition.partition).or_default();
         progress.compact(&self.topic, log_start);
+        receipts::trim(&mut progress.receipts);
         Ok(lock.commit(&[(partition.clone(), progress.encode())].into()).await?)
     }
 
-    /// Moves a long list of exceptions to a new page, so that those of the next step fit.
+    /// Moves a long list of exceptions to new pages, so that those of the next step fit.
     pub(super) async fn make_room(
         &mut self,
         admin: &Admin,
         partition: &TopicPartition,
     ) -> Result<(), Error> {
         let progress = self.partitions.entry(partition.partition).or_default();
-        let page = progress.encode();
-        if page.metadata.len() > PAGE_BYTES {
+        while let Some(recent) = progress.take_page() {
+            let page = PartitionProgress {
+                first_pending: progress.first_pending,
+                topic_id: progress.topic_id.clone(),
+                recent,
+                ..PartitionProgress::default()
+            };
             let group = format!("{}:{}", self.group, progress.pages + 1);
-            admin.commit_non_expiring_offsets(&group, &[(partition.clone(), page)].into()).await?;
+            let offsets = [(partition.clone(), page.encode())].into();
+            admin.commit_non_expiring_offsets(&group, &offsets).await?;
             progress.pages += 1;
-            let recent = std::mem::take(&mut progress.recent);
-            progress.add_page(recent);
+            progress.add_page(page.recent);
         }
         Ok(())
     }
@@ -287,6 +367,34 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_letters_of_a_lost_run_become_pending_and_all_pages_fit() {
+        let mut progress =
+            Progress { group: String::new(), topic: "jobs".into(), partitions: BTreeMap::new() };
+        let destination = |offset: i64| ["jobs", "retries", SKIPPED][(offset % 7 % 3) as usize];
+        let store = |progress: &mut Progress| {
+            let stored = progress.partitions.get_mut(&0).unwrap();
+            while let Some(recent) = stored.take_page() {
+                let page = PartitionProgress { recent, ..PartitionProgress::default() };
+                assert!(page.encode().metadata.len() < 4000);
+                stored.add_page(page.recent);
+            }
+            stored.compact("jobs", 0);
+        };
+        (0..9000).for_each(|offset| progress.mark(0, offset..offset + 1, destination(offset)));
+        store(&mut progress);
+        progress.unmark(0, 70..700, "jobs");
+        store(&mut progress);
+        for offset in 0..9000 {
+            let expected = match destination(offset) {
+                "jobs" if (70..700).contains(&offset) => LetterState::Pending,
+                SKIPPED => LetterState::Skipped,
+                topic => LetterState::Sent(topic),
+            };
+            assert_eq!(progress.state(0, offset), expected, "{offset}");
+        }
+    }
 
     #[test]
     fn a_letter_that_reuses_the_offset_of_a_sent_one_is_pending() {

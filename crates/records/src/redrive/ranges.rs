@@ -10,6 +10,14 @@ const DIGITS: &[u8; 64] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnop
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ranges(BTreeMap<i64, i64>);
 
+impl From<Range<i64>> for Ranges {
+    fn from(range: Range<i64>) -> Self {
+        let mut ranges = Self::default();
+        ranges.insert(range);
+        ranges
+    }
+}
+
 impl Ranges {
     pub(super) fn insert(&mut self, Range { mut start, mut end }: Range<i64>) {
         if start >= end {
@@ -34,6 +42,14 @@ impl Ranges {
         self.0.range(..=offset).next_back().map(|(_, end)| *end).filter(|end| *end > offset)
     }
 
+    pub(super) fn start(&self) -> i64 {
+        self.0.first_key_value().map_or(0, |(start, _)| *start)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Range<i64>> {
+        self.0.iter().map(|(start, end)| *start..*end)
+    }
+
     pub(super) fn end(&self) -> i64 {
         self.0.last_key_value().map_or(0, |(_, end)| *end)
     }
@@ -51,41 +67,86 @@ impl Ranges {
         self.0.retain(|_, end| *end > offset);
     }
 
+    pub(super) fn remove(&mut self, Range { start, end }: Range<i64>) {
+        if start >= end {
+            return;
+        }
+        while let Some((&from, &to)) =
+            self.0.range(..end).next_back().filter(|(_, to)| **to > start)
+        {
+            self.0.remove(&from);
+            self.insert(from..start);
+            self.insert(end..to);
+        }
+    }
+
+    pub(super) fn subtract(&mut self, other: &Self) {
+        other.0.iter().for_each(|(start, end)| self.remove(*start..*end));
+    }
+
+    /// Removes and returns the first ranges, as many as fit into a text of this length.
+    pub(super) fn take_first(&mut self, bytes: usize) -> Self {
+        let mut taken = Self::default();
+        let mut length = 0;
+        while let Some((&start, &end)) = self.0.first_key_value() {
+            length += encode_numbers([start - taken.end(), end - start]).len();
+            if length > bytes {
+                break;
+            }
+            self.0.remove(&start);
+            taken.insert(start..end);
+        }
+        taken
+    }
+
     /// Writes the distance of each bound from the previous one.
     pub(super) fn encode(&self) -> String {
-        let mut text = String::new();
         let mut previous = 0;
-        for bound in self.0.iter().flat_map(|(start, end)| [*start, *end]) {
-            let mut distance = bound.abs_diff(previous);
-            while distance >= 32 {
-                text.push(DIGITS[32 + (distance % 32) as usize].into());
-                distance /= 32;
-            }
-            text.push(DIGITS[distance as usize].into());
-            previous = bound;
-        }
-        text
+        let bounds = self.0.iter().flat_map(|(start, end)| [*start, *end]);
+        encode_numbers(bounds.map(|bound| bound - std::mem::replace(&mut previous, bound)))
     }
 
     pub(super) fn decode(text: &str) -> Option<Self> {
         let mut ranges = Self::default();
-        let mut start = None;
-        let (mut bound, mut weight) = (0i64, 1i64);
-        for byte in text.bytes() {
-            let digit = DIGITS.iter().position(|it| *it == byte)? as i64;
-            bound = bound.checked_add(weight.checked_mul(digit % 32)?)?;
-            if digit >= 32 {
-                weight = weight.checked_mul(32)?;
-                continue;
-            }
-            weight = 1;
-            match start.take() {
-                Some(start) => ranges.insert(start..bound),
-                None => start = Some(bound),
-            }
+        let mut end = 0i64;
+        for pair in decode_numbers(text)?.chunks(2) {
+            let &[gap, length] = pair else { return None };
+            let start = end.checked_add(gap)?;
+            end = start.checked_add(length)?;
+            ranges.insert(start..end);
         }
-        (weight == 1 && start.is_none()).then_some(ranges)
+        Some(ranges)
     }
+}
+
+/// Writes numbers that are not negative.
+pub(super) fn encode_numbers(numbers: impl IntoIterator<Item = i64>) -> String {
+    let mut text = String::new();
+    for mut number in numbers.into_iter().map(i64::unsigned_abs) {
+        while number >= 32 {
+            text.push(DIGITS[32 + (number % 32) as usize].into());
+            number /= 32;
+        }
+        text.push(DIGITS[number as usize].into());
+    }
+    text
+}
+
+pub(super) fn decode_numbers(text: &str) -> Option<Vec<i64>> {
+    let mut numbers = Vec::new();
+    let mut number = 0i64;
+    let mut weight = 1i64;
+    for byte in text.bytes() {
+        let digit = DIGITS.iter().position(|it| *it == byte)? as i64;
+        number = number.checked_add(weight.checked_mul(digit % 32)?)?;
+        if digit >= 32 {
+            weight = weight.checked_mul(32)?;
+        } else {
+            weight = 1;
+            numbers.push(std::mem::take(&mut number));
+        }
+    }
+    (weight == 1).then_some(numbers)
 }
 
 #[cfg(test)]
@@ -100,6 +161,9 @@ mod tests {
             let start = step * step * 7919 % 1009;
             ranges.insert(start..start + step % 7);
             model.extend(start..start + step % 7);
+            let removed = step * 3..step * 3 + step % 5;
+            model.retain(|it| !removed.contains(it));
+            ranges.remove(removed);
             assert!((0..1020).all(|it| ranges.end_around(it).is_some() == model.contains(&it)));
             assert_eq!(Ranges::decode(&ranges.encode()).as_ref(), Some(&ranges));
         }

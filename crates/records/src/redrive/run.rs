@@ -1,20 +1,22 @@
 //! One run of a redrive: reads the pending letters, decides on each, and sends them in steps.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use client::admin::OffsetSpec;
 use client::group_lock::GroupLock;
 use client::{
-    Admin, Cluster, ConsumedRecord, Isolation, ProducerRecord, TopicMetadata, TopicPartition,
+    Admin, Cluster, ConsumedRecord, Delivered, Isolation, ProducerRecord, TopicMetadata,
+    TopicPartition,
 };
-use wire::ErrorCode;
 
 use super::destination::{Destination, SendError};
+use super::losses::LossCheck;
 use super::progress::SKIPPED;
-use super::source::{Origin, Source, consumer_at, lineage};
-use super::{Letter, LetterState, NAMED_MAX, Options, Progress, Summary, Unsent};
+use super::receipts::{Receipt, Written};
+use super::source::{Origin, Source, consumer_at, is_denied, lineage};
+use super::{Bounds, Letter, LetterState, NAMED_MAX, Options, Progress, Summary, Unsent};
 use crate::Error;
 use crate::codec::{Decoded, Decoder, Part};
 use crate::dead_letter::{has_copy, header, is_added};
@@ -24,9 +26,6 @@ use crate::position::find_topic;
 const STEP_LETTERS: usize = 250;
 /// Queued records are sent once their values have this size.
 const QUEUED_BYTES_MAX: usize = 8 << 20;
-
-/// The offsets of each partition of the dead-letter topic.
-type Bounds = BTreeMap<TopicPartition, Range<i64>>;
 
 /// Runs a redrive up to the current end, so that records that fail again are left for the next run.
 /// It ends early once `is_stopping` is set. `summary` is updated even if it fails.
@@ -53,6 +52,7 @@ pub async fn run(
         former,
         destination,
         decoder: Decoder::new(admin.clone()),
+        started_ms: admin.cluster().world().clock.wall_ms(),
         admin,
         progress,
         lock: None,
@@ -141,6 +141,7 @@ struct Redrive<'a> {
     source: Source,
     destination: Destination,
     decoder: Decoder,
+    started_ms: i64,
     progress: Progress,
     /// The progress under former names of the topics.
     former: Vec<Progress>,
@@ -154,12 +155,10 @@ struct Redrive<'a> {
 impl Redrive<'_> {
     async fn run(&mut self, bounds: &Bounds, topic_id: wire::Uuid) -> Result<(), Error> {
         let Options { dead_letter_topic, topic, dry_run, .. } = self.options;
-        self.summary.deleted = bounds
-            .iter()
-            .map(|(it, log)| self.progress.pending_before(it.partition, log.start))
-            .sum();
+        self.count_deleted(bounds);
         if self.summary.deleted == 0
             && bounds.iter().all(|(partition, log)| self.pending(partition, log).is_empty())
+            && !self.check_losses(bounds).await?
         {
             return Ok(());
         }
@@ -172,6 +171,8 @@ impl Redrive<'_> {
             })?);
             self.progress = Progress::load(&self.admin, dead_letter_topic, topic).await?;
         }
+        self.check_losses(bounds).await?;
+        self.count_deleted(bounds);
         // The run that had the lock may have got beyond `bounds`.
         let partitions = bounds.keys().cloned().collect();
         for (partition, end) in self
@@ -192,6 +193,21 @@ impl Redrive<'_> {
             self.redrive_partition(partition, log).await?;
         }
         Ok(())
+    }
+
+    fn count_deleted(&mut self, bounds: &Bounds) {
+        self.summary.deleted = bounds
+            .iter()
+            .map(|(it, log)| self.progress.pending_before(it.partition, log.start))
+            .sum();
+    }
+
+    /// Looks for the records of earlier runs, and returns whether that has changed the progress.
+    async fn check_losses(&mut self, bounds: &Bounds) -> Result<bool, Error> {
+        let mut check = LossCheck::new(&self.admin, self.options);
+        let has_changed = Box::pin(check.run(&mut self.progress, self.summary)).await;
+        Box::pin(check.make_pending(&mut self.progress, &self.source, bounds)).await?;
+        Ok(has_changed)
     }
 
     fn pending(&self, partition: &TopicPartition, log: &Range<i64>) -> Range<i64> {
@@ -238,14 +254,13 @@ impl Redrive<'_> {
         let mut next = self.pending(partition, log).start;
         let mut consumer = consumer_at(self.admin.cluster(), partition, next, Isolation::Committed);
         // Nothing is sent unless the progress can be stored.
+        self.make_room(partition).await?;
         self.store(partition, log.start).await?;
         while consumer.positions()[partition] < log.end && !self.is_done() {
             let letters = consumer.poll().await?.into_iter();
             let mut letters = letters.take_while(|it| it.offset < log.end).peekable();
             while letters.peek().is_some() && !self.is_done() {
-                if self.lock.is_some() {
-                    self.progress.make_room(&self.admin, partition).await?;
-                }
+                self.make_room(partition).await?;
                 let result = self.step(letters.by_ref().take(STEP_LETTERS), &mut next).await;
                 let stored = self.store(partition, log.start).await;
                 self.summary.may_repeat |= stored.is_err();
@@ -253,6 +268,13 @@ impl Redrive<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn make_room(&mut self, partition: &TopicPartition) -> Result<(), Error> {
+        match self.lock {
+            Some(_) => self.progress.make_room(&self.admin, partition).await,
+            None => Ok(()),
+        }
     }
 
     async fn store(&mut self, partition: &TopicPartition, log_start: i64) -> Result<(), Error> {
@@ -425,14 +447,19 @@ impl Redrive<'_> {
     /// Sends the queued records. Fails if the user may not write at all.
     async fn flush(&mut self) -> Result<(), Error> {
         let (letters, records): (Vec<_>, Vec<_>) = self.queued.drain(..).unzip();
-        let results = match self.options.dry_run {
-            true => records.iter().map(|it| self.destination.preview(it)).collect(),
-            false => self.destination.send(&records).await,
+        let results: Vec<_> = match self.options.dry_run {
+            true => records.iter().map(|it| self.destination.preview(it).map(|()| None)).collect(),
+            false => {
+                self.destination.send(&records).await.into_iter().map(|it| it.map(Some)).collect()
+            }
         };
         let mut outcome = Ok(());
-        for (pending, result) in letters.into_iter().zip(results) {
+        for ((pending, record), result) in letters.into_iter().zip(&records).zip(results) {
             match result {
-                Ok(()) => {
+                Ok(delivered) => {
+                    if let Some(delivered) = delivered {
+                        self.add_receipt(&pending, record, &delivered);
+                    }
                     self.summary.sent += 1;
                     if self.summary.letters.len() < NAMED_MAX {
                         self.summary.letters.push(pending.name());
@@ -458,6 +485,23 @@ impl Redrive<'_> {
         outcome
     }
 
+    fn add_receipt(&mut self, pending: &Pending, record: &ProducerRecord, delivered: &Delivered) {
+        let written = delivered.offset.map(|offset| {
+            let written = Written::new(offset, delivered.timestamp, record.value.as_deref());
+            (delivered.partition, written)
+        });
+        let receipt = Receipt {
+            destination: record.topic.clone(),
+            topic_id: self.destination.topic_id,
+            started_ms: self.started_ms,
+            letters: pending.offsets.clone().into(),
+            may_be_compacted: self.options.allow_compacted,
+            is_lost: false,
+            last_records: written.into_iter().collect(),
+        };
+        self.progress.add_receipt(pending.letter.partition, receipt);
+    }
+
     /// Names a letter that was not sent, and gives it up or leaves it pending.
     fn leave(&mut self, pending: Pending, reason: String, gives_up: bool) {
         if self.summary.unsent.len() < NAMED_MAX {
@@ -469,13 +513,6 @@ impl Redrive<'_> {
             self.summary.failed += 1;
         }
     }
-}
-
-fn is_denied(error: &client::Error) -> bool {
-    matches!(
-        error.code(),
-        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)
-    )
 }
 
 /// Whether other letters can succeed. After a timeout, each would wait as long.

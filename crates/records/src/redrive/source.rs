@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
+use client::admin::OffsetSpec;
 use client::{
     Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicMetadata,
     TopicPartition,
@@ -11,12 +12,15 @@ use client::{
 use wire::queue::Lineage;
 use wire::{ErrorCode, Uuid};
 
+use super::receipts::{Receipt, Written};
 use crate::Error;
 use crate::dead_letter::{has_copy, header, is_added};
 use crate::position::find_topic;
 
 /// The most records that are remembered as sent. Those with the lowest offsets are forgotten first.
 const SENT_MAX: usize = 1_000_000;
+/// After this many partitions have failed, a check of receipts reads no others. Each failure can take a timeout.
+const FAILED_READS_MAX: usize = 3;
 
 /// The position of a failed record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +39,16 @@ enum Identity {
     Epoch(i32),
 }
 
-/// The topic whose records failed.
+/// What has become of redriven records.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Presence {
+    /// They exist, or were deleted by retention, by compaction or with their topic.
+    Kept,
+    /// The log ends before one of them, or has something else at its offset.
+    Lost,
+}
+
+/// The topic whose records failed, or the one to which they were sent.
 pub(super) struct Source {
     cluster: Cluster,
     name: String,
@@ -67,12 +80,79 @@ impl Source {
         })
     }
 
+    /// Whether this is the topic with that id, or a copy of it.
+    fn has_id(&self, id: Uuid) -> bool {
+        self.metadata.as_ref().is_some_and(|it| it.id == id)
+            || (id == self.lineage.source_id && !id.is_zero())
+    }
+
+    /// Looks for the records of an earlier run. A loss in one partition counts even if another cannot be read.
+    pub(super) async fn presence(&mut self, receipt: &Receipt) -> Result<Presence, Error> {
+        // Another topic of this name may be a new copy. After a day, it is more likely a replacement.
+        let is_replaced = !self.has_id(receipt.topic_id)
+            && receipt.is_expired(self.cluster.world().clock.wall_ms());
+        let mut result = Ok(Presence::Kept);
+        if self.metadata.is_none() || is_replaced {
+            return result;
+        }
+        for (index, written) in &receipt.last_records {
+            let partition = self.metadata.as_ref().and_then(|it| it.partitions.get(index));
+            let Some(partition) = partition else { return Ok(Presence::Lost) };
+            if partition.leader.is_none() {
+                result = Err(Error::Invalid(format!("partition {index} has no leader")));
+                continue;
+            }
+            let has_given_up = self.unavailable.len() >= FAILED_READS_MAX;
+            let mut failures = self.unavailable.iter();
+            if let Some((_, cause)) = failures.find(|(failed, _)| has_given_up || *failed == index)
+            {
+                result = Err(Error::Invalid(cause.clone()));
+                continue;
+            }
+            match self.is_lost(*index, *written, receipt.may_be_compacted).await {
+                Ok(true) => return Ok(Presence::Lost),
+                Ok(false) => {}
+                Err(error) => {
+                    self.unavailable.insert(*index, error.to_string());
+                    result = Err(error);
+                }
+            }
+        }
+        result
+    }
+
+    /// Without Read, this compares only the end of the log.
+    async fn is_lost(
+        &mut self,
+        index: i32,
+        written: Written,
+        may_be_compacted: bool,
+    ) -> Result<bool, Error> {
+        if self.list_offset(index, OffsetSpec::Latest).await? <= written.offset {
+            return Ok(true);
+        }
+        match self.fetch(index, written.offset).await {
+            Ok(Some(it)) => {
+                Ok(Written::new(it.offset, it.timestamp, it.value.as_deref()) != written)
+            }
+            Ok(None) if may_be_compacted => Ok(false),
+            Ok(None) => Ok(self.list_offset(index, OffsetSpec::Earliest).await? <= written.offset),
+            Err(Error::Client(error)) if is_denied(&error) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn list_offset(&self, index: i32, spec: OffsetSpec) -> Result<i64, Error> {
+        let partitions = [TopicPartition::new(&self.name, index)].into();
+        let admin = Admin::new(self.cluster.clone());
+        let offsets = admin.offsets_or_end(spec, &partitions, Isolation::Uncommitted).await?;
+        let offset = offsets.into_values().next();
+        offset.ok_or_else(|| Error::Invalid(format!("partition {index} has no offsets")))
+    }
+
     /// Returns `None` if the record is not a dead letter of this topic.
     pub(super) fn origin(&self, letter: &ConsumedRecord) -> Option<Origin> {
-        let has_same_id = header(letter, "topic.id").is_some_and(|id: Uuid| {
-            self.metadata.as_ref().is_some_and(|it| it.id == id)
-                || (id == self.lineage.source_id && !id.is_zero())
-        });
+        let has_same_id = header(letter, "topic.id").is_some_and(|id| self.has_id(id));
         header::<String>(letter, "topic").filter(|it| *it == self.name || has_same_id)?;
         Some(Origin {
             offset: header(letter, "offset")?,
@@ -211,6 +291,13 @@ pub(super) async fn lineage(admin: &Admin, topic: &str) -> Result<Lineage, Error
         }
         result => Ok(result?),
     }
+}
+
+pub(super) fn is_denied(error: &client::Error) -> bool {
+    matches!(
+        error.code(),
+        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)
+    )
 }
 
 fn leader_epoch(letter: &ConsumedRecord) -> i32 {

@@ -1,0 +1,189 @@
+//! Where recent runs have written, so that a later run can tell whether those records still exist.
+//!
+//! A restore, an unclean election or a mirror's repair removes the end of a log, but can leave the
+//! progress. So a run's last record in each partition stands for its other records there.
+
+use std::collections::BTreeMap;
+
+use client::partitioner::murmur2;
+use wire::Uuid;
+
+use super::ranges::{Ranges, decode_numbers, encode_numbers};
+
+/// Starts a receipt in the stored progress. No topic name has this character.
+pub(super) const RECEIPT_PREFIX: char = '@';
+/// The room for the receipts of one dead-letter partition.
+const RECEIPTS_BYTES: usize = 1200;
+/// A receipt of this age is dropped once its records have been found.
+const KEEP_MS: i64 = 24 * 60 * 60 * 1000;
+/// When room is short, one of this age is dropped. By default, its records were uploaded an hour earlier.
+const KEEP_MIN_MS: i64 = 2 * 60 * 60 * 1000;
+/// A longer list of letters becomes one range.
+const LETTERS_BYTES: usize = 200;
+
+/// A record in a partition of the destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Written {
+    pub(super) offset: i64,
+    checksum: i64,
+}
+
+impl Written {
+    pub(super) fn new(offset: i64, timestamp: i64, value: Option<&[u8]>) -> Self {
+        let hash = murmur2(value.unwrap_or_default()) ^ murmur2(&timestamp.to_be_bytes());
+        Self { offset, checksum: i64::from(hash >> 7) }
+    }
+}
+
+/// What one or more runs have sent from one partition of the dead-letter topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Receipt {
+    pub(super) destination: String,
+    pub(super) topic_id: Uuid,
+    /// When the last run started.
+    pub(super) started_ms: i64,
+    /// The letters. If they are scattered, this includes those in between.
+    pub(super) letters: Ranges,
+    /// Whether compaction may remove the records.
+    pub(super) may_be_compacted: bool,
+    /// Whether a loss was found, on which the user has yet to decide.
+    pub(super) is_lost: bool,
+    /// The last record in each partition of the destination.
+    pub(super) last_records: BTreeMap<i32, Written>,
+}
+
+impl Receipt {
+    pub(super) fn is_expired(&self, now_ms: i64) -> bool {
+        now_ms.saturating_sub(self.started_ms) > KEEP_MS
+    }
+
+    pub(super) fn encode(&self) -> String {
+        let mut numbers = vec![self.started_ms, self.may_be_compacted.into(), self.is_lost.into()];
+        for (partition, record) in &self.last_records {
+            numbers.extend([i64::from(*partition), record.offset, record.checksum]);
+        }
+        let numbers = encode_numbers(numbers);
+        format!(
+            "{RECEIPT_PREFIX}{}:{}={}:{numbers}",
+            self.destination,
+            self.topic_id,
+            self.letters.encode()
+        )
+    }
+
+    pub(super) fn decode(text: &str) -> Option<Self> {
+        let (topic, numbers) = text.strip_prefix(RECEIPT_PREFIX)?.split_once('=')?;
+        let (destination, topic_id) = topic.split_once(':')?;
+        if !destination.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return None;
+        }
+        let Ok(topic_id) = topic_id.parse() else { return None };
+        let (letters, numbers) = numbers.split_once(':')?;
+        let numbers = decode_numbers(numbers)?;
+        let (&[started_ms, may_be_compacted, is_lost], records) = numbers.split_first_chunk()?;
+        let mut last_records = BTreeMap::new();
+        for record in records.chunks(3) {
+            let &[partition, offset, checksum] = record else { return None };
+            let Ok(partition) = partition.try_into() else { return None };
+            last_records.insert(partition, Written { offset, checksum });
+        }
+        let destination = destination.to_owned();
+        Some(Self {
+            destination,
+            topic_id,
+            started_ms,
+            letters: Ranges::decode(letters)?,
+            may_be_compacted: may_be_compacted != 0,
+            is_lost: is_lost != 0,
+            last_records,
+        })
+    }
+
+    pub(super) fn can_extend(&self, later: &Self) -> bool {
+        self.destination == later.destination
+            && self.is_lost == later.is_lost
+            && (self.is_lost || self.topic_id == later.topic_id)
+    }
+
+    /// Adds what was sent later to the same topic.
+    pub(super) fn extend(&mut self, later: Self) {
+        assert!(self.can_extend(&later), "a receipt is for one topic");
+        self.started_ms = later.started_ms;
+        self.may_be_compacted |= later.may_be_compacted;
+        self.letters.extend(&later.letters);
+        if self.letters.encode().len() > LETTERS_BYTES {
+            self.letters.insert(self.letters.start()..self.letters.end());
+        }
+        for (partition, record) in later.last_records {
+            let last = self.last_records.entry(partition).or_insert(record);
+            if record.offset > last.offset {
+                *last = record;
+            }
+        }
+    }
+}
+
+/// Shortens the receipts until they fit: drops old ones, merges others, and then leaves out partitions.
+pub(super) fn trim(receipts: &mut Vec<Receipt>) {
+    let newest_ms = receipts.iter().map(|it| it.started_ms).max().unwrap_or(0);
+    while receipts.iter().map(|it| it.encode().len() + 1).sum::<usize>() > RECEIPTS_BYTES {
+        let is_old = |it: &Receipt| !it.is_lost && newest_ms - it.started_ms > KEEP_MIN_MS;
+        if let Some(old) = receipts.iter().position(is_old) {
+            receipts.remove(old);
+        } else if let Some((earlier, later)) = closest_pair(receipts) {
+            let later = receipts.remove(later);
+            receipts[earlier].extend(later);
+        } else if let Some(widest) = receipts.iter_mut().max_by_key(|it| it.last_records.len())
+            && widest.last_records.len() > 1
+        {
+            widest.last_records.pop_last();
+        } else {
+            let oldest = receipts.iter().position(|it| !it.is_lost).unwrap_or(0);
+            receipts.remove(oldest);
+        }
+    }
+}
+
+/// Returns the indexes of the two receipts that can be merged and are closest in time.
+fn closest_pair(receipts: &[Receipt]) -> Option<(usize, usize)> {
+    (0..receipts.len())
+        .flat_map(|later| (0..later).map(move |earlier| (earlier, later)))
+        .filter(|(earlier, later)| receipts[*earlier].can_extend(&receipts[*later]))
+        .min_by_key(|(earlier, later)| receipts[*later].started_ms - receipts[*earlier].started_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn receipt(partitions: i32) -> Receipt {
+        let records = (0..partitions).map(|it| (it, Written::new(1_000_000_000, it.into(), None)));
+        Receipt {
+            destination: "jobs".into(),
+            topic_id: Uuid([1; 16]),
+            started_ms: 1_800_000_000_000,
+            letters: (5..900).into(),
+            may_be_compacted: false,
+            is_lost: false,
+            last_records: records.collect(),
+        }
+    }
+
+    #[test]
+    fn a_receipt_survives_its_encoding_and_a_part_of_it_is_refused() {
+        let text = receipt(3).encode();
+        assert_eq!(Receipt::decode(&text), Some(receipt(3)));
+        assert_eq!(Receipt::decode(&text[..text.len() - 1]), None);
+    }
+
+    #[test]
+    fn trimming_forgets_neither_a_loss_nor_the_letters_of_a_recent_run() {
+        let lost = Receipt { is_lost: true, started_ms: 0, ..receipt(0) };
+        let later = Receipt { letters: (900..1000).into(), ..receipt(250) };
+        let mut receipts = vec![lost.clone(), receipt(80), later];
+        trim(&mut receipts);
+        assert_eq!(receipts[0], lost);
+        assert_eq!(receipts[1].letters, (5..1000).into());
+        assert!((80..250).contains(&receipts[1].last_records.len()));
+    }
+}
