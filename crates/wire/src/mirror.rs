@@ -61,7 +61,7 @@ impl StopReason {
             Self::SourceRecreated => "the source's topic was deleted and created again",
             Self::OvertakenByRetention => "the source deleted records before they were copied",
             Self::OvertakenByCompaction => {
-                "the copy was behind for longer than delete.retention.ms, and may lack tombstones"
+                "the copy was behind for longer than delete.retention.ms or for an unknown time, and may lack tombstones"
             }
             Self::UnsupportedFormat => "the source has records in format v0 or v1",
         }

@@ -324,9 +324,9 @@ impl Fetcher<'_> {
             .flatten()
             .min()
             .unwrap_or(config.tombstone_retention_ms);
-        let is_late = link
-            .tombstones_complete_ms(image, id.index)
-            .is_none_or(|complete_ms| now_ms.saturating_sub(complete_ms) > retention_ms);
+        let complete_ms = link.tombstones_complete_ms(image, id.index);
+        let is_late =
+            complete_ms.is_none_or(|complete_ms| now_ms.saturating_sub(complete_ms) > retention_ms);
         let is_source_idle = entry.first_copy.map(RecordCount::end) == Some(data.high_watermark);
         let fetched = Fetched {
             batches: first_chunk(data.records.as_ref()),
@@ -335,6 +335,7 @@ impl Fetcher<'_> {
             local: first_chunk(Some(local)),
             is_compacted,
             may_miss_tombstones: is_compacted && is_late && !is_source_idle,
+            is_history_unknown: complete_ms.is_none() && entry.first_copy.is_none(),
         };
         entry.error = None;
         let end_min = entry.state.on_fetched(&fetched)?;

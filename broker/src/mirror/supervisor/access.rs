@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use client::admin::{AclFilter, Operation, ResourceType};
 use client::mirror_source::{GroupListing, MirrorSource, SettingsKind, is_denied};
-use engine::metadata::{AclSync, FormerMirror, GroupSync, Record, SourceGroupSettings};
+use engine::metadata::{AclSync, FormerMirror, GroupSync, Record, SourceAcls, SourceGroupSettings};
 use engine::mirror::{Area, NameKind, Pass};
+use wire::ErrorCode;
 use wire::acl::CLUSTER_NAME;
 use wire::mirror::{Problem, ProblemReason, SourceSettings};
 
@@ -59,6 +60,30 @@ impl Supervisor {
         if spec.acls {
             let pass = new_pass(ProblemReason::AclsNotCopied);
             self.report_pass(Area::Acls, self.sync_acls(source, &listing, state, pass).await);
+        }
+    }
+
+    pub(super) async fn acls_for_new_topics(
+        &self,
+        source: &MirrorSource,
+        has_new: bool,
+    ) -> SourceAcls {
+        if !self.mirror.spec.acls || !self.node.security.config.has_authorizer() {
+            return SourceAcls::NotCopied;
+        }
+        if !has_new {
+            return SourceAcls::Unread("the next pass reads them".to_owned());
+        }
+        if let Err(cause) = self.check_may_alter_cluster() {
+            return SourceAcls::Unread(cause);
+        }
+        match source.admin().describe_acls(&AclFilter::default()).await {
+            Ok(acls) => SourceAcls::Read(acls.into()),
+            // Everyone may read the original.
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
+                SourceAcls::NotCopied
+            }
+            Err(error) => SourceAcls::Unread(error.to_string()),
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::ClusterMetadata;
 use client::mirror_source::{DescribedSettings, MirrorSource, SettingsKind};
 use engine::TopicId;
-use engine::metadata::{Record, SourceTopic, TopicSync};
+use engine::metadata::{Record, SourceAcls, SourceTopic, TopicSync};
 use engine::mirror::{Area, NameKind, Pass};
 use wire::mirror::{Problem, ProblemReason};
 
@@ -88,8 +88,10 @@ impl Supervisor {
             }
         }
         let names: Vec<String> = listing.metadata.topics.keys().cloned().collect();
+        let has_new = names.iter().any(|name| state.image.topic(name).is_none());
+        let acls = self.acls_for_new_topics(source, has_new).await;
         for names in names.chunks(TOPICS_PER_DECISION) {
-            let sync = self.read_topics(source, &listing.metadata, names).await;
+            let sync = self.read_topics(source, &listing.metadata, names, acls.clone()).await;
             let security = Arc::clone(&self.node.security);
             match self
                 .decide(move |controller| controller.sync_mirror_topics(&sync, &security.config))
@@ -112,6 +114,7 @@ impl Supervisor {
         source: &MirrorSource,
         metadata: &ClusterMetadata,
         names: &[String],
+        acls: SourceAcls,
     ) -> TopicSync {
         let state = self.node.state();
         let existing =
@@ -122,7 +125,7 @@ impl Supervisor {
             .collect();
         let needs_former_link = |name: &&String| {
             let link = state.image.topic(name).and_then(|topic| topic.active_link());
-            let is_first_link = link.is_some_and(|link| link.history.generation == 1);
+            let is_first_link = link.is_none_or(|link| link.history.generation == 1);
             to_adopt.contains_key(*name) || (is_first_link && self.mirror.spec.adopt_existing)
         };
         let with_links = names.iter().filter(needs_former_link).cloned().collect();
@@ -158,6 +161,7 @@ impl Supervisor {
             name: Arc::clone(&self.name),
             source_cluster_id: metadata.cluster_id.as_deref().unwrap_or("").into(),
             topics: topics.collect(),
+            acls,
             disks: self.active.disks(),
             now_ms: self.node.now().wall_ms,
         }

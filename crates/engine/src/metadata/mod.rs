@@ -74,7 +74,8 @@ pub use maintenance::{
 };
 pub use mirrors::{
     AclSync, AlterMirror, CheckedEpoch, GroupSync, LogBounds, MirrorError, Promotions,
-    RepairReport, RepairTarget, SourceGroupSettings, SourceTopic, TopicProgress, TopicSync,
+    RepairReport, RepairTarget, SourceAcls, SourceGroupSettings, SourceTopic, TopicProgress,
+    TopicSync,
 };
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};
 pub use ownership::Refusal;

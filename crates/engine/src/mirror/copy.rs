@@ -89,6 +89,8 @@ pub struct Fetched<'a> {
     pub is_compacted: bool,
     /// Whether the copy has been behind for longer than the source keeps tombstones.
     pub may_miss_tombstones: bool,
+    /// Whether only the last batch can show that the source continues this log.
+    pub is_history_unknown: bool,
 }
 
 impl CopyState {
@@ -183,6 +185,13 @@ impl CopyState {
             (Self::Comparing(offset), None) if fetched.high_watermark <= offset => {
                 *self = Self::Probing(offset);
             }
+            (Self::Comparing(_), Some(first))
+                if fetched.is_history_unknown
+                    && fetched.is_compacted
+                    && first.header().base_offset >= fetched.end =>
+            {
+                *self = Self::Stopped(StopReason::OvertakenByCompaction);
+            }
             (Self::Comparing(_), Some(first)) if continues(&first, fetched) => {
                 *self = Self::Copying;
             }
@@ -257,6 +266,7 @@ mod tests {
     fn compared(source: &[u8], high_watermark: Offset, is_compacted: bool) -> CopyState {
         let (mut state, local) = (CopyState::Comparing(9), batch_at(9, "a"));
         let fetched = Fetched {
+            is_history_unknown: false,
             batches: source,
             high_watermark,
             end: 10,
@@ -277,6 +287,21 @@ mod tests {
         assert_eq!(compared(&batch_at(12, "b"), 13, true), CopyState::Copying);
         assert_eq!(compared(&[], 10, false), CopyState::Comparing(9), "the response was full");
         assert_eq!(compared(&[], 9, false), CopyState::Probing(9));
+    }
+
+    #[test]
+    fn a_log_of_unknown_history_stops_if_the_source_has_compacted_its_last_batch() {
+        let mut state = CopyState::Comparing(9);
+        state.on_fetched(&Fetched {
+            batches: &batch_at(10, "b"),
+            high_watermark: 11,
+            end: 10,
+            local: &batch_at(9, "a"),
+            is_compacted: true,
+            may_miss_tombstones: true,
+            is_history_unknown: true,
+        });
+        assert_eq!(state, CopyState::Stopped(StopReason::OvertakenByCompaction));
     }
 
     #[test]
@@ -323,6 +348,7 @@ mod tests {
         let state_after = |offset| {
             let (mut state, batches) = (CopyState::Copying, batch_at(offset, "a"));
             state.on_fetched(&Fetched {
+                is_history_unknown: false,
                 batches: &batches,
                 high_watermark: 20,
                 end: 10,

@@ -19,7 +19,7 @@ use crate::metadata::security::SecurityResults;
 use crate::mirror::{ANYONE, Selection, allows_producing};
 use crate::security::SecurityRecord;
 
-const ACLS_MAX: usize = 10_000;
+pub(super) const ACLS_MAX: usize = 10_000;
 
 /// The source's ACLs.
 #[derive(Clone, Debug)]
@@ -165,16 +165,17 @@ impl Controller<'_> {
         decision
     }
 
-    /// Returns the topics whose ACLs follow: the mirror's, and its former copies that were deleted and undeleted here.
+    /// Returns the topics whose ACLs follow: the mirror's, and its former copies that were deleted here, until their purge.
     fn topics_with_acls(&self, name: &str, mirror: &Mirror) -> Vec<&str> {
         let with_copied: BTreeSet<&str> =
             mirror.copied_acls.iter().filter_map(|acl| topic_of(acl)).collect();
-        let topics = self.image.visible_topics().filter(|topic| match &topic.link {
-            Some(link) if link.mirror.is_empty() => with_copied.contains(&*topic.name),
+        let topics = self.image.topics().filter(|topic| match &topic.link {
+            _ if topic.is_hidden() && self.image.topic(topic.visible_name()).is_some() => false,
+            Some(link) if link.mirror.is_empty() => with_copied.contains(topic.visible_name()),
             Some(link) => *link.mirror == *name,
             None => false,
         });
-        topics.map(|topic| &*topic.name).collect()
+        topics.map(|topic| topic.visible_name()).collect()
     }
 
     /// Gives nobody new access to a copy whose topic the source no longer has. The name may belong to others there.

@@ -11,7 +11,7 @@ use wire::mirror::StopReason;
 use wire::ownership::{Object, ObjectKind};
 
 use super::SourceTopic;
-use crate::ids::LeaderEpoch;
+use crate::ids::{LeaderEpoch, Offset};
 use crate::metadata::controller::Controller;
 use crate::metadata::image::{Adoption, CommonEnd, Mirror, MirrorLink, Topic};
 use crate::metadata::record::Resource;
@@ -61,7 +61,8 @@ impl<'a> FormerLinks<'a> {
             });
             lost_from.is_some_and(|offset| offset < end.offset)
         });
-        Adoption { shared_until_ms: shared_until_ms.filter(|_| !has_lost_shared), common_ends }
+        let is_known = !has_lost_shared && common_ends.len() == topic.partitions.len();
+        Adoption { shared_until_ms: shared_until_ms.filter(|_| is_known), common_ends }
     }
 
     fn common_end(self, latest: &MirrorLink, index: i32) -> Option<CommonEnd> {
@@ -70,7 +71,7 @@ impl<'a> FormerLinks<'a> {
             Some(end) if *end >= 0 => *end,
             // The partition was added after the promotion.
             None if !ends.is_empty() => 0,
-            _ => return None,
+            _ => Offset::MAX,
         };
         let valid_until = match (latest.history.diverged_at.get(&index), latest.stopped.get(&index))
         {
@@ -81,7 +82,8 @@ impl<'a> FormerLinks<'a> {
         };
         let local_epoch =
             latest.history.source_epochs.get(&index).copied().filter(|_| self.is_reversal());
-        Some(CommonEnd { offset: copied.min(valid_until).max(0), local_epoch })
+        let offset = copied.min(valid_until).max(0);
+        (offset < Offset::MAX).then_some(CommonEnd { offset, local_epoch })
     }
 }
 

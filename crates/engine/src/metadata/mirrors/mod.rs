@@ -11,6 +11,7 @@ mod acls;
 mod adoption;
 mod groups;
 mod losses;
+mod new_copies;
 mod progress;
 mod promotion;
 mod repair;
@@ -21,6 +22,7 @@ mod topics;
 
 pub use self::acls::AclSync;
 pub use self::groups::{GroupSync, SourceGroupSettings};
+pub use self::new_copies::SourceAcls;
 pub use self::progress::{CheckedEpoch, TopicProgress};
 pub use self::promotion::Promotions;
 pub use self::repair::{LogBounds, RepairReport, RepairTarget};

@@ -192,6 +192,7 @@ fn reserve(
     space: &Capacities,
     room: &mut Room,
 ) -> Result<(), String> {
+    const NEGLIGIBLE_BYTES: u64 = 16 << 10;
     let Repair::Rewind(offset, bounds) = repair else { return Ok(()) };
     let uploaded_end = topic.manifest_pointers.get(&index).map_or(0, |pointer| pointer.end);
     let first = bounds.copy_start.max(uploaded_end);
@@ -200,11 +201,13 @@ fn reserve(
     let bytes_per_offset = size.div_ceil(offsets_from(first).max(1));
     let bytes = size.min(bytes_per_offset * offsets_from(offset.max(first)));
     let replicas = &topic.partition(index).expect("the plan has checked it").replicas;
-    if let Some(full) = replicas.iter().find(|id| !room.fits(**id, bytes)) {
+    if let Some(full) =
+        replicas.iter().find(|id| bytes > NEGLIGIBLE_BYTES && !room.fits(**id, bytes))
+    {
         let refusal =
             room.refusal(*full, TopicPartition::new(Arc::clone(&topic.name), index), bytes);
         return Err(format!(
-            "its records cannot be set aside, because {refusal}; free space, or grow the volume"
+            "its records cannot be set aside, because {refusal}; free space, purge deleted topics, or grow the volume"
         ));
     }
     for id in replicas {

@@ -8,15 +8,15 @@ use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::mirror::{Problem, ProblemReason, SourceSettings, StopReason};
 use wire::ownership::{Change, ObjectKind};
 
-use super::ItemResults;
 use super::settings::record_tombstone_retention;
+use super::{ItemResults, SourceAcls};
 use crate::ids::TopicId;
 use crate::metadata::capacity::Disks;
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::image::{Mirror, MirrorLink, Topic};
 use crate::metadata::record::Resource;
 use crate::metadata::topics::{NewPartitions, NewTopic};
-use crate::mirror::{COPIED_SETTINGS, copied_settings};
+use crate::mirror::copied_settings;
 
 /// A topic of the source.
 #[derive(Clone, Debug)]
@@ -59,6 +59,8 @@ pub struct TopicSync {
     pub source_cluster_id: Arc<str>,
     /// The topics.
     pub topics: Vec<SourceTopic>,
+    /// The ACLs for those that are new.
+    pub acls: SourceAcls,
     /// The state of this cluster's disks.
     pub disks: Disks,
     /// The current time.
@@ -83,6 +85,7 @@ impl Controller<'_> {
         let Some(mirror) = self.image.mirror(&sync.name).filter(is_current) else {
             return Decision::reply_only(ItemResults::new());
         };
+        let mut next = Mirror::clone(mirror);
         let mut records = Vec::new();
         let mut results = ItemResults::new();
         let mut new_topics = Vec::new();
@@ -97,10 +100,18 @@ impl Controller<'_> {
             match (self.link_for(sync, mirror, source, security), self.image.topic(&source.name)) {
                 (Err(cause), _) => problems.push(not_mirrored(&source.name, cause)),
                 (Ok(mut link), None) => {
-                    link.settings =
-                        self.follow_settings(source, &Properties::new(), &link, problems);
+                    match self.guard_new_copy(&mut next, source, &sync.acls, security) {
+                        Ok(denials) => records.extend(denials),
+                        Err(cause) => {
+                            problems.push(not_mirrored(&source.name, cause));
+                            continue;
+                        }
+                    }
+                    let mut overrides = self.own_settings_of_deleted(source);
+                    link.settings = self.follow_settings(source, &overrides, &link, problems);
+                    overrides.extend(link.settings.clone());
                     record_tombstone_retention(&mut link, source);
-                    new_topics.push(self.new_mirrored_topic(mirror, source, &link.settings));
+                    new_topics.push(self.new_mirrored_topic(mirror, source, &overrides));
                     new_links.insert(&source.name, link);
                 }
                 // The new topic's retention must not apply to the old one's records.
@@ -145,14 +156,9 @@ impl Controller<'_> {
                 results.entry(name.clone()).or_default().push(not_mirrored(&name, error));
             }
         }
-        if mirror.source_cluster_id.is_none() && !records.is_empty() {
-            let source_cluster_id = Some(Arc::clone(&sync.source_cluster_id));
-            records.extend(
-                self.mirror_record(
-                    &sync.name,
-                    Mirror { source_cluster_id, ..Mirror::clone(mirror) },
-                ),
-            );
+        if !records.is_empty() {
+            next.source_cluster_id = Some(Arc::clone(&sync.source_cluster_id));
+            records.extend(self.mirror_record(&sync.name, next));
         }
         Decision { records, reply: results }
     }
@@ -208,7 +214,7 @@ impl Controller<'_> {
         }
     }
 
-    /// Returns the overrides that no mirror copies, such as the tiering, of the last copy that was deleted and is still kept.
+    /// Returns the overrides that no mirror has set, such as the tiering, of the last copy that was deleted and is still kept.
     fn own_settings_of_deleted(&self, source: &SourceTopic) -> Properties {
         let copies = self.image.formerly_named(&source.name).into_iter().filter(|(topic, _)| {
             topic.is_hidden() && topic.link.as_ref().is_some_and(|link| link.is_from(source.id))
@@ -218,7 +224,9 @@ impl Controller<'_> {
         };
         let mut overrides =
             Properties::clone(&self.image.config(&Resource::Topic(Arc::clone(&topic.name))));
-        overrides.retain(|key, _| !COPIED_SETTINGS.contains(&key.as_str()));
+        overrides.retain(|key, value| {
+            topic.link.as_ref().is_none_or(|link| link.settings.get(key) != Some(value))
+        });
         overrides
     }
 
@@ -238,7 +246,6 @@ impl Controller<'_> {
             assignments: Vec::new(),
             configs: settings
                 .iter()
-                .chain(&self.own_settings_of_deleted(source))
                 .map(|(key, value)| (key.clone(), Some(value.clone())))
                 .collect(),
             random_bits: source.random_bits,

@@ -64,7 +64,12 @@ impl Cluster {
     }
 
     fn sync(&mut self, topic: SourceTopic) -> Vec<ProblemReason> {
+        self.sync_with(topic, SourceAcls::NotCopied)
+    }
+
+    fn sync_with(&mut self, topic: SourceTopic, acls: SourceAcls) -> Vec<ProblemReason> {
         let sync = TopicSync {
+            acls,
             name: "m".into(),
             source_cluster_id: "source".into(),
             topics: vec![topic],

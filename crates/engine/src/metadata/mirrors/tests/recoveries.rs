@@ -97,10 +97,12 @@ fn an_undeleted_copy_is_not_adopted_for_another_topic() {
 #[test]
 fn a_topic_that_is_copied_again_keeps_its_own_settings() {
     let mut cluster = Cluster::mirroring();
-    cluster.set("local.retention.ms", "7");
+    cluster.set("retention.ms", "9000");
+    cluster.set("local.retention.ms", "7000");
     cluster.hide_copy();
     cluster.sync(SourceTopic { random_bits: [9, 9], ..source_topic(1, 2, "1000") });
-    assert_eq!(cluster.image.config(&Resource::Topic("t".into()))["local.retention.ms"], "7");
+    assert_eq!(cluster.image.config(&Resource::Topic("t".into()))["local.retention.ms"], "7000");
+    assert_eq!(cluster.retention(), "9000");
 }
 
 #[test]
@@ -129,16 +131,16 @@ fn a_link_forgets_the_records_that_its_log_has_lost() {
 #[test]
 fn a_repair_needs_room_for_what_it_sets_aside_and_names_all_that_differs() {
     for (policy, capacity, expected) in [
-        ("delete", 1000, "from offset 9 on aside"),
-        ("compact", 1000, "broker 1 has no room"),
-        ("compact", 2000, "only this cluster has offsets 9 to 9"),
+        ("delete", 1_000_000, "from offset 9 on aside"),
+        ("compact", 1_000_000, "broker 1 has no room"),
+        ("compact", 2_000_000, "only this cluster has offsets 9 to 9"),
     ] {
         let mut cluster = Cluster::mirroring();
         cluster.set("cleanup.policy", policy);
         cluster.stop_at(9);
-        let sizes = [(BrokerId(1), ReplicaSize { bytes: 550, uploaded: 0 })];
+        let sizes = [(BrokerId(1), ReplicaSize { bytes: 550_000, uploaded: 0 })];
         let space = Capacities {
-            brokers: [(BrokerId(1), BrokerSpace { capacity, required: 550 })].into(),
+            brokers: [(BrokerId(1), BrokerSpace { capacity, required: 550_000 })].into(),
             replicas: [((cluster.image.topic("t").unwrap().id, 0), sizes.into())].into(),
             ..Capacities::default()
         };
@@ -148,4 +150,50 @@ fn a_repair_needs_room_for_what_it_sets_aside_and_names_all_that_differs() {
         );
         assert!(format!("{report:?}").contains(expected), "{report:?}");
     }
+}
+
+#[test]
+fn a_deleted_copy_keeps_its_denials() {
+    let mut cluster = Cluster::mirroring();
+    let denial = [acl("guest", Permission::Deny)];
+    cluster.sync_acls(Some(1), &denial, false);
+    cluster.hide_copy();
+    assert_eq!(cluster.sync_acls(None, &[], false), denial);
+}
+
+#[test]
+fn a_new_copy_that_a_local_acl_opens_gets_its_denials_first() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.alter(MirrorOperation::Create, None).unwrap();
+    let wildcard = Acl { resource_name: "*".to_owned(), ..acl("guest", Permission::Allow) };
+    cluster.run(|it| it.create_acls(vec![Some(wildcard.clone())]));
+    cluster.sync_with(source_topic(1, 2, "1000"), SourceAcls::Unread("timed out".to_owned()));
+    assert!(cluster.image.topic("t").is_none());
+
+    let denial = acl("guest", Permission::Deny);
+    let acls = SourceAcls::Read([denial.clone()].into());
+    assert_eq!(cluster.sync_with(source_topic(1, 2, "1000"), acls), []);
+    assert!(cluster.image.security().acls.iter().any(|acl| **acl == denial));
+    assert_eq!(cluster.sync_acls(Some(1), &[], false), [wildcard], "the mirror owns the denial");
+}
+
+#[test]
+fn a_reversed_mirror_does_not_return_a_topic_to_whoever_has_its_name_now() {
+    let mut cluster = Cluster::mirroring();
+    let link = MirrorLink { source_id: cluster.hide_copy(), ..Default::default() };
+    let returning = SourceTopic { former_link: Some(Arc::new(link)), ..source_topic(2, 2, "1000") };
+    let heir = acl("heir", Permission::Allow);
+    cluster.run(|it| it.create_acls(vec![Some(heir.clone())]));
+    assert_eq!(cluster.sync(returning.clone()), [ProblemReason::TopicNotMirrored]);
+    assert_eq!(cluster.sync_with(returning, SourceAcls::Read([heir].into())), []);
+}
+
+#[test]
+fn an_undeleted_copy_remembers_where_it_diverged() {
+    let mut cluster = Cluster::mirroring();
+    cluster.follow_again();
+    cluster.stop_at(0);
+    cluster.hide_and_undelete_copy();
+    cluster.sync(source_topic(1, 2, "1000"));
+    assert_eq!(cluster.link().common_end(0).map(|end| end.offset), Some(0));
 }

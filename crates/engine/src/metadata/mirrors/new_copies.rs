@@ -1,0 +1,134 @@
+//! Keeps this cluster's ACLs from opening a new copy to users who could not read the original.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::SecurityConfig;
+use wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
+
+use super::SourceTopic;
+use super::acls::ACLS_MAX;
+use crate::metadata::controller::Controller;
+use crate::metadata::image::Mirror;
+use crate::metadata::record::Record;
+use crate::mirror::ANYONE;
+use crate::security::SecurityRecord;
+
+/// The source's ACLs, read after its topics were listed.
+#[derive(Clone, Debug, Default)]
+pub enum SourceAcls {
+    /// The mirror does not copy ACLs, or this cluster does not enforce them.
+    #[default]
+    NotCopied,
+    /// All of them.
+    Read(Arc<[Acl]>),
+    /// They are not known, for this reason.
+    Unread(String),
+}
+
+fn applies_to(acl: &Acl, topic: &str) -> bool {
+    acl.resource_type == ResourceType::Topic
+        && match acl.pattern_type {
+            PatternType::Prefixed => topic.starts_with(&acl.resource_name),
+            _ => acl.resource_name == "*" || acl.resource_name == topic,
+        }
+}
+
+/// Returns the literal form of those ACLs that apply to a topic.
+fn for_topic<'a>(acls: impl IntoIterator<Item = &'a Acl>, topic: &str) -> BTreeSet<Acl> {
+    let literal = |acl: &Acl| Acl {
+        resource_name: topic.to_owned(),
+        pattern_type: PatternType::Literal,
+        ..acl.clone()
+    };
+    acls.into_iter().filter(|acl| applies_to(acl, topic)).map(literal).collect()
+}
+
+fn readers(acls: &BTreeSet<Acl>) -> BTreeSet<&str> {
+    let grants = acls.iter().filter(|acl| {
+        acl.permission == Permission::Allow
+            && matches!(acl.operation, Operation::Read | Operation::All)
+    });
+    grants.map(|acl| acl.principal.as_str()).collect()
+}
+
+impl Controller<'_> {
+    fn local_acls<'a>(&'a self, topic: &'a str) -> Vec<&'a Acl> {
+        let acls = self.image.security().acls.for_resource(ResourceType::Topic, topic);
+        acls.flat_map(|by_principal| by_principal.values().flatten()).map(|acl| &**acl).collect()
+    }
+
+    /// Returns the records of the denials that must come before a new copy, and makes them the mirror's.
+    ///
+    /// # Errors
+    /// Why the copy cannot be created safely.
+    pub(super) fn guard_new_copy(
+        &self,
+        mirror: &mut Mirror,
+        source: &SourceTopic,
+        acls: &SourceAcls,
+        security: &SecurityConfig,
+    ) -> Result<Vec<Record>, String> {
+        self.check_inherited_name(source, acls)?;
+        let local = for_topic(self.local_acls(&source.name), &source.name);
+        let is_open_to_all = security.allow_by_default && local.is_empty();
+        if !is_open_to_all && readers(&local).is_empty() {
+            return Ok(Vec::new());
+        }
+        let original = match acls {
+            SourceAcls::NotCopied => return Ok(Vec::new()),
+            SourceAcls::Read(acls) => for_topic(acls.iter(), &source.name),
+            SourceAcls::Unread(cause) => {
+                return Err(format!(
+                    "it waits for the source's ACLs, which may deny what this cluster allows: {cause}"
+                ));
+            }
+        };
+        let mut denials = &original - &local;
+        denials.retain(|acl| acl.permission == Permission::Deny);
+        // Any ACL closes the topic. The next pass replaces this one with the source's.
+        if is_open_to_all
+            && denials.is_empty()
+            && let Some(first) = original.first()
+        {
+            denials.insert(Acl { permission: Permission::Deny, ..first.clone() });
+        }
+        if !denials.is_empty() && mirror.copied_acls.len() + denials.len() > ACLS_MAX {
+            return Err(format!("it needs its ACLs, and a mirror copies at most {ACLS_MAX}"));
+        }
+        let created = self.create_acls(denials.into_iter().map(Some).collect());
+        for result in created.reply {
+            result.map_err(|error| format!("its ACLs cannot be copied: {error}"))?;
+        }
+        for record in &created.records {
+            if let Record::Security(SecurityRecord::Acl(acl, _)) = record {
+                mirror.copied_acls.insert(Arc::clone(acl));
+            }
+        }
+        Ok(created.records)
+    }
+
+    /// A reversed mirror brings back topics that were deleted here. Their names may belong to others by now.
+    fn check_inherited_name(&self, source: &SourceTopic, acls: &SourceAcls) -> Result<(), String> {
+        let Some(link) = &source.former_link else { return Ok(()) };
+        let name = &source.name;
+        let deletion = self.image.topic_by_id(link.source_id).and_then(|topic| topic.deletion());
+        let mut former = match (acls, deletion) {
+            (SourceAcls::Read(acls), _) => for_topic(acls.iter(), name),
+            (_, Some(_)) => BTreeSet::new(),
+            (_, None) => return Ok(()),
+        };
+        let at_deletion = deletion.into_iter().flat_map(|deletion| &deletion.acls);
+        former.extend(at_deletion.map(|acl| Acl::clone(acl)));
+        let former = readers(&former);
+        // A wildcard is not granted with a name in mind.
+        let by_name = self.local_acls(name).into_iter().filter(|acl| acl.resource_name != "*");
+        let current = for_topic(by_name, name);
+        match readers(&current).difference(&former).next() {
+            Some(heir) if !former.contains(ANYONE) => Err(format!(
+                "{heir} may read this name here, but not the topic that was copied; hint: delete the topic in the source, exclude it, or remove that ACL"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
