@@ -20,7 +20,8 @@ const INTERNAL_TIERING: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("klamm.remote.copy.max.lag.ms", "60000")];
 
 /// A restored queue is past its failed jobs, so their dead letters must be at least as recent as the offsets.
-const DEAD_LETTER_COPY_LAG_MS: i64 = 30_000;
+/// A deleted topic whose records are all uploaded is not purged for space.
+const SHORT_COPY_LAG_MS: i64 = 30_000;
 
 /// The resolved configuration of the most recently requested topic, valid for one metadata state. A
 /// topic may have thousands of partitions, which are resolved consecutively.
@@ -81,8 +82,8 @@ impl ReplicaManager {
             partition_state: partition.clone(),
             delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),
             tier: topic.manifest_pointers.get(&id.index).copied(),
-            copy_lag_max_ms: match topic_config.dead_letter_enable {
-                true => topic_config.remote_copy_max_lag_ms.min(DEAD_LETTER_COPY_LAG_MS),
+            copy_lag_max_ms: match topic_config.dead_letter_enable || topic.is_hidden() {
+                true => topic_config.remote_copy_max_lag_ms.min(SHORT_COPY_LAG_MS),
                 false => topic_config.remote_copy_max_lag_ms,
             },
             // Require both, so that unreadable settings never cause a deletion.

@@ -46,7 +46,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBES_MAX: usize = 64;
 /// How long a log keeps the records that the store has denied having, before it asks again.
 const HOLD_TIME: Duration = Duration::from_secs(5);
-/// How long a purge waits for the store to confirm copies that would free the space instead.
+/// How long a purge waits for the store to accept or confirm copies that would free the space instead.
 const PURGE_DELAY: Duration = Duration::from_secs(30);
 
 /// The state of a deletion.
@@ -68,8 +68,8 @@ struct Reclaimer {
     progress: i64,
     /// When it last changed, or no upload was urgent.
     progressed_at: Duration,
-    /// When a purge was first delayed since the disk came under pressure.
-    purge_delayed_at: Option<Duration>,
+    /// From the first to the latest plan whose purge the store could make needless.
+    purge_wait: Option<Range<Duration>>,
 }
 
 /// Frees disk space as needed. Never returns.
@@ -92,7 +92,7 @@ pub(crate) async fn reclaim_space(
         deletions: Rc::default(),
         progress: 0,
         progressed_at: clock.tick(),
-        purge_delayed_at: None,
+        purge_wait: None,
     };
     loop {
         let interval = reclaimer.run_once().await;
@@ -134,7 +134,7 @@ impl Reclaimer {
         } else {
             self.progressed_at = self.replicas.now().tick;
         }
-        if !self.delay_purge(&plan, has_held_copies) {
+        if !self.delay_purge(&plan, has_held_copies || !are_uploads_working) {
             self.purger.start(deleted, plan.purge_bytes);
         }
         for (log, to) in &plan.deletions {
@@ -154,14 +154,15 @@ impl Reclaimer {
     }
 
     /// Returns whether the plan's purge must wait. It cannot be undone, while clients retry their writes.
-    fn delay_purge(&mut self, plan: &ReclaimPlan, has_held_copies: bool) -> bool {
-        if !plan.is_under_pressure {
-            self.purge_delayed_at = None;
+    fn delay_purge(&mut self, plan: &ReclaimPlan, is_store_failing: bool) -> bool {
+        if plan.purge_bytes == 0 || !is_store_failing {
+            return false;
         }
         let now = self.replicas.now().tick;
-        plan.purge_bytes > 0
-            && has_held_copies
-            && now < *self.purge_delayed_at.get_or_insert(now) + PURGE_DELAY
+        self.purge_wait.take_if(|wait| wait.end + PURGE_DELAY < now);
+        let wait = self.purge_wait.get_or_insert(now..now);
+        wait.end = now;
+        now < wait.start + PURGE_DELAY
     }
 
     /// Describes the tiered logs, without the segments whose copy in the bucket is in doubt.

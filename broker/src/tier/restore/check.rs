@@ -103,17 +103,21 @@ fn is_snapshot_urgent(before: &State, now: &State) -> bool {
 pub(crate) async fn keep_restorable(tiers: Arc<TieredStorage>, node: Arc<Node>) {
     let mut due_at = Duration::ZERO;
     let mut seen = node.state();
+    let mut is_urgent = false;
     loop {
         tiers.clock.sleep(POLL_INTERVAL).await;
         let mut progress = tiers.restore_check.progress.lock().await;
         let now = tiers.clock.tick();
         let before = std::mem::replace(&mut seen, node.state());
+        is_urgent |= is_snapshot_urgent(&before, &seen);
         if !is_responsible(&node, &progress) {
             *progress = Progress::default();
             *tiers.restore_check.report() = None;
             due_at = now;
-        } else if now >= due_at || is_snapshot_urgent(&before, &seen) {
-            tiers.run_round(&node, &mut progress, now + ROUND_TIME_MAX).await;
+            is_urgent = false;
+        } else if now >= due_at || is_urgent {
+            let is_current = tiers.run_round(&node, &mut progress, now + ROUND_TIME_MAX).await;
+            is_urgent &= !is_current;
             // A cluster that is given the bucket has no backup until its first snapshot.
             due_at = if tiers.fence_reason().is_some() { now } else { now + SNAPSHOT_INTERVAL };
         }
@@ -168,9 +172,17 @@ impl TieredStorage {
         reply_rx.await.ok()?
     }
 
-    async fn run_round(self: &Arc<Self>, node: &Node, progress: &mut Progress, deadline: Duration) {
+    /// Returns whether the snapshot could be updated.
+    async fn run_round(
+        self: &Arc<Self>,
+        node: &Node,
+        progress: &mut Progress,
+        deadline: Duration,
+    ) -> bool {
         let mut report = RestoreReport::default();
-        match self.update_snapshot(node, progress).await {
+        let snapshot = self.update_snapshot(node, progress).await;
+        let is_current = snapshot.is_ok();
+        match snapshot {
             Ok(time_ms) => {
                 self.check_partitions(node, progress, deadline).await;
                 report.problems =
@@ -189,6 +201,7 @@ impl TieredStorage {
             tracing::warn!(problem, "a restore from the bucket would fail or be incomplete");
         }
         *published = (progress.has_checked_all || !report.problems.is_empty()).then_some(report);
+        is_current
     }
 
     /// Uploads a snapshot unless a restore would select a current one. Returns the time up to which the selected
