@@ -54,6 +54,17 @@ impl<'a> Alerts<'a> {
     /// # Errors
     /// If an expected alert has not fired within `timeout`, or an unexpected one has ever fired.
     pub fn wait(&self, timeout: Duration) -> Result<()> {
+        self.wait_for_expected(timeout)?;
+        let unexpected = &(&self.ever_in_state("firing")? - &self.expected) - &self.allowed;
+        ensure!(unexpected.is_empty(), "unexpected alerts fired: {unexpected:?}");
+        Ok(())
+    }
+
+    /// Like [`Self::wait`], but leaves unexpected alerts for a later check.
+    ///
+    /// # Errors
+    /// If an expected alert has not fired within `timeout`.
+    pub fn wait_for_expected(&self, timeout: Duration) -> Result<()> {
         let mut printed = BTreeSet::new();
         let result = wait_until_every(POLL_INTERVAL, "all alerts fire", timeout, || {
             let (pending, firing) = (self.ever_in_state("pending")?, self.ever_in_state("firing")?);
@@ -65,11 +76,7 @@ impl<'a> Alerts<'a> {
             Ok(self.expected.is_subset(&firing).then_some(()))
         });
         let fired = self.ever_in_state("firing")?;
-        let unexpected = &(&fired - &self.expected) - &self.allowed;
-        result
-            .with_context(|| format!("these alerts did not fire: {:?}", &self.expected - &fired))?;
-        ensure!(unexpected.is_empty(), "unexpected alerts fired: {unexpected:?}");
-        Ok(())
+        result.with_context(|| format!("these alerts did not fire: {:?}", &self.expected - &fired))
     }
 
     /// Waits until no alert is pending or firing.

@@ -21,6 +21,7 @@ use super::upgrades::{LATEST_RELEASE, from_release, upgrade_operator};
 use super::wait_until_healthy;
 use crate::kube::{Scenario, TestContext};
 use crate::monitoring::{Alerts, Prometheus, Rules};
+use crate::process::wait_until;
 
 mod ledger;
 mod shop;
@@ -94,6 +95,9 @@ impl Production<'_> {
         self.step("outgrow the volumes", Self::outgrow_volumes)?;
         self.step("lose all disks, and restore", Self::restore)?;
         self.step("account for everything", Self::audit)?;
+        self.step("wait for all alerts to end", |this| {
+            this.alerts.wait_until_resolved(ALERT_TIMEOUT)
+        })?;
         Ok(self.shop.ledger)
     }
 
@@ -166,20 +170,23 @@ impl Production<'_> {
         self.sites.follow(PRIMARY, STANDBY)
     }
 
-    fn await_mirror(&self, state: &str) -> Result<()> {
-        self.ctx.wait_for_ready(MIRROR, &format!("from-{PRIMARY}"), state, TIMEOUT).map(drop)
+    fn await_deletion_notice(&self, is_expected: bool) -> Result<()> {
+        wait_until("the Mirror says whether its source has the topic", TIMEOUT, || {
+            let status = self.ctx.get(MIRROR, &format!("from-{PRIMARY}"))?["status"].to_string();
+            Ok((status.contains("SourceTopicDeleted") == is_expected).then_some(()))
+        })
     }
 
     /// The topic is tiered and mirrored.
     fn undelete(&mut self) -> Result<()> {
         self.shop.stop(&["track"])?;
         self.ctx.kubectl(&["delete", "topic.klamm.io", EVENTS, "--timeout=120s"])?;
-        self.await_mirror("False")?;
+        self.await_deletion_notice(true)?;
         self.plugin(&format!("topic undelete {EVENTS}"))?;
         self.ctx.apply(&topic(EVENTS, 6))?;
         self.ctx.wait_for_ready("topic.klamm.io", EVENTS, "True", TIMEOUT)?;
         self.shop.open(PRIMARY)?;
-        self.await_mirror("True Mirroring")
+        self.await_deletion_notice(false)
     }
 
     fn cut_power(&mut self) -> Result<()> {
@@ -187,7 +194,8 @@ impl Production<'_> {
             self.alerts.expect(&["KlammBrokerMissing"], cluster);
         }
         self.ctx.env().run_testbed(&["node", "2", "cut"])?;
-        let result = self.alerts.wait(ALERT_TIMEOUT).and_then(|()| self.shop.await_progress());
+        let result =
+            self.alerts.wait_for_expected(ALERT_TIMEOUT).and_then(|()| self.shop.await_progress());
         self.ctx.env().run_testbed(&["node", "2", "boot"])?;
         result?;
         wait_until_healthy(self.ctx, 3)?;
@@ -228,7 +236,7 @@ impl Production<'_> {
         let id = self.ctx.get(CLUSTER, PRIMARY)?["status"]["clusterId"].take();
         self.admin.run_page("restore.md", &[])?;
         self.alerts.expect(&["KlammMirrorDegraded"], STANDBY);
-        self.alerts.wait(ALERT_TIMEOUT)?;
+        self.alerts.wait_for_expected(ALERT_TIMEOUT)?;
         self.sites
             .create(PRIMARY, json!({ "bootstrap": { "fromBucket": { "clusterId": id } } }))?;
         self.await_resources()?;
@@ -246,6 +254,6 @@ impl Production<'_> {
             self.shop.audit(PRIMARY)? == self.shop.audit(STANDBY)?,
             "the standby has other offsets"
         );
-        self.alerts.wait_until_resolved(ALERT_TIMEOUT)
+        Ok(())
     }
 }
