@@ -1,7 +1,9 @@
 //! Reconciles one Mirror: publishes its credentials, applies its definition, and writes its status.
 
 use client::Admin;
-use client::admin::mirrors::{MirrorChange, MirrorOperation, MirrorSpec, MirrorState};
+use client::admin::mirrors::{
+    DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, ProblemReason, spec_of,
+};
 use crds::conditions::{READY, RECONCILING, STALLED};
 use crds::mirror::{MirrorPart, MirrorReason};
 use crds::resource::cluster_key;
@@ -111,9 +113,23 @@ async fn alter(admin: &Admin, mirror: &Mirror, change: MirrorChange<'_>) -> Resu
     })
 }
 
+/// Whether the brokers have this definition. They also store who sent it, so sending it again can end a fault.
+fn is_applied(mirror: &DescribedMirror, owner: &str, change: MirrorChange<'_>) -> bool {
+    let mut reasons = mirror.problems.iter().map(|problem| ProblemReason::parse(&problem.reason));
+    mirror.owner.as_deref() == Some(owner)
+        && MirrorState::parse(&mirror.state) == change.state
+        && spec_of(mirror).as_ref() == change.spec
+        && reasons.all(|reason| reason.is_some_and(ProblemReason::is_notice))
+}
+
 /// Applies the definition, and then requests or withdraws the cut-over of chosen topics and groups.
 async fn define(admin: &Admin, mirror: &Mirror, change: MirrorChange<'_>) -> Result<(), Problem> {
-    alter(admin, mirror, change).await?;
+    let owner = crds::resource::key(Kind::Mirror, &mirror.metadata).to_string();
+    let described = admin.describe_mirrors(Some(change.name), false).await;
+    // Each request is a line in the audit log.
+    if !described.is_ok_and(|all| all.iter().any(|it| is_applied(it, &owner, change))) {
+        alter(admin, mirror, change).await?;
+    }
     if change.state != Some(MirrorState::Mirroring) {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! Owners and deleted topics on the command line, under `klamm up`.
 
-use crate::process::{Ports, Shell, Up, eventually, write};
+use crate::process::{Background, Ports, Shell, Up, eventually, klamm, write};
 
 fn document(kind: &str, metadata: &str, spec: &str) -> String {
     format!(
@@ -234,7 +234,36 @@ fn broker_does_not_start_with_a_shorter_default_for_a_protected_topic() {
     up.stop();
     let arguments =
         "up -f orders.yaml --listen 127.0.0.1:0 --http off --console off --set log.retention.ms=1";
-    crate::process::Background::start(&mut up.command(arguments), "")
+    Background::start(&mut up.command(arguments), "")
         .wait_for("start with log.retention.ms=604800000");
     assert_eq!(up.restart().ok("consume orders -e"), "kept\n");
+}
+
+#[test]
+#[ignore = "slow; `cargo xtask test` runs it"]
+fn an_unchanged_mirror_adds_nothing_to_the_audit_log() {
+    let source = Up::with(&(cluster("") + &topic("")));
+    let spec = format!(
+        "clusterRef: {{name: demo}}, topics: ['.*'], source: {{bootstrap: '{}'}}",
+        source.bootstrap
+    );
+    let manifest = cluster("authorization: {superUsers: ['User:ANONYMOUS']}")
+        + &document("Mirror", "name: copy", &spec);
+    let dir = tempfile::tempdir().unwrap();
+    write(&dir.path().join("standby.yaml"), &manifest);
+    let ports = Ports::reserve(8);
+    let mut up = klamm(dir.path());
+    up.args(["up", "-f", "standby.yaml", "--http", "off", "--console", "off", "--listen"]);
+    up.arg(format!("127.0.0.1:{}", ports.first)).env("KLAMM_LOG", "audit=info");
+    let standby = Background::start(&mut up, "");
+    let requests_with_topics = |count: u64| {
+        eventually("the status has the topics", || {
+            let output = klamm(dir.path()).args(["get", "mirrors", "-o", "json"]).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains(&format!(r#""topics": {count}"#))
+        });
+        standby.wait_for("AlterMirrorRequest").matches("AlterMirrorRequest").count()
+    };
+    let before = requests_with_topics(1);
+    source.ok("topic create second");
+    assert_eq!(requests_with_topics(2), before);
 }
