@@ -192,6 +192,7 @@ fn a_reversed_mirror_does_not_return_a_topic_to_whoever_has_its_name_now() {
 fn an_undeleted_copy_remembers_where_it_diverged() {
     let mut cluster = Cluster::mirroring();
     cluster.follow_again();
+    cluster.sync(source_topic(1, 2, "1000"));
     cluster.stop_at(0);
     cluster.hide_and_undelete_copy();
     cluster.sync(source_topic(1, 2, "1000"));
