@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use engine::TopicId;
 use engine::metadata::Topic;
+use storage::SizeSearch;
 use tokio::sync::Notify;
 use wire::ownership::{Change, ObjectKind};
 use wire::sync_mirror::response::{OpenTransaction, PartitionProgress};
@@ -126,12 +127,13 @@ impl MirrorLeaders {
     }
 
     /// Describes the partitions of `topics` that this shard leads, and their transactions from `since_ms` on.
+    /// Each diverged partition comes with a job that measures what a repair would set aside.
     pub(crate) fn report(
         &self,
         name: &str,
         topics: &[TopicId],
         since_ms: Option<i64>,
-    ) -> Vec<PartitionProgress> {
+    ) -> Vec<(PartitionProgress, Option<SizeSearch>)> {
         if !self.replicas.node.lifecycle.is_serving() {
             // Opening a partition before its log is loaded would create an empty one.
             return Vec::new();
@@ -171,7 +173,10 @@ impl MirrorLeaders {
             if let Some(copier) = &copier {
                 copier.describe(id, &mut progress);
             }
-            partition.is_watermark_current().then_some(progress)
+            let link = state.image.topic_by_id(id.topic).and_then(|topic| topic.active_link());
+            let diverged_at = link.and_then(|link| link.history.diverged_at.get(&id.index));
+            let search = diverged_at.map(|offset| partition.search_size(*offset));
+            partition.is_watermark_current().then_some((progress, search))
         };
         topics.flat_map(|topic| self.led_partitions(topic)).filter_map(describe).collect()
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::{Now, Offset};
-use storage::{CompactJob, RemoveJob, SegmentReplacement};
+use storage::{CompactJob, RemoveJob, SegmentReplacement, SizeSearch};
 
 use super::Partition;
 
@@ -29,6 +29,11 @@ impl Partition {
     /// The bytes on local disk.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.log.size_bytes()
+    }
+
+    /// Returns a job that measures the bytes on local disk from an offset on.
+    pub(crate) fn search_size(&self, from: Offset) -> SizeSearch {
+        self.log.search_size(from)
     }
 
     /// Makes the next write start a new segment.

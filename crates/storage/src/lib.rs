@@ -31,8 +31,8 @@ pub mod tier;
 pub use error::{AppendError, FlushError, OpenError, ReadError};
 pub use job::{
     AbortedSearch, AbortedTransaction, CloseJob, CompactError, CompactJob, FileRange, FileRead,
-    FlushJob, FlushReceipt, RemoveJob, RemovedSegments, SegmentReplacement, TimestampAndOffset,
-    TimestampSearch, WriteJob,
+    FlushJob, FlushReceipt, RemoveJob, RemovedSegments, SegmentReplacement, SizeSearch,
+    TimestampAndOffset, TimestampSearch, WriteJob,
 };
 pub use log_dir::{
     Checkpoint, DiscoveredPartition, LogDir, RecoveryReport, RemovedStray, TruncatedTail,

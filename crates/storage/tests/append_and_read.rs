@@ -22,6 +22,16 @@ fn idle_partition_has_no_files() {
 }
 
 #[test]
+fn the_size_from_an_offset_on_is_not_an_average() {
+    let mut fixture = LogFixture::new(LogConfig::default());
+    for len in [[100; 500].as_slice(), &[50_000; 2]].concat() {
+        fixture.append(&LogFixture::batch(&[&"x".repeat(len)], NOW_MS));
+    }
+    assert_eq!(fixture.log.search_size(0).run(), fixture.log.size_bytes());
+    assert!((100_000..105_000).contains(&fixture.log.search_size(500).run()));
+}
+
+#[test]
 fn queued_batches_are_written_once_and_read_from_memory_or_disk() {
     let mut fixture = LogFixture::new(LogConfig::default());
     let large = "x".repeat(40_000);

@@ -10,6 +10,7 @@ use futures_util::{StreamExt, stream};
 use wire::sync_mirror::request::{ImportedGroup, ImportedOffset};
 use wire::sync_mirror::response::ImportResult;
 use wire::{ErrorCode, SyncMirrorRequest, SyncMirrorResponse};
+use world::tasks::{Pool, blocking};
 
 use super::super::context::RequestContext;
 use crate::errors::KafkaCode;
@@ -29,7 +30,13 @@ pub(crate) async fn handle(ctx: RequestContext, request: SyncMirrorRequest) -> S
             .router
             .shard(index)
             .call(move |it| it.mirrors.report(&name, &topics, since_ms));
-        partitions.extend(report.await.unwrap_or_default());
+        for (mut progress, search) in report.await.unwrap_or_default() {
+            if let Some(search) = search {
+                let bytes = blocking(&*ctx.node().world.tasks, Pool::Read, move || search.run());
+                progress.diverged_bytes = bytes.await.cast_signed();
+            }
+            partitions.push(progress);
+        }
     }
     let imports = stream::iter(&request.groups).map(|group| import(&ctx, group));
     let groups = imports.buffered(CONCURRENCY).map(|result| ImportResult {

@@ -325,6 +325,8 @@ impl Supervisor {
                     source_start: *start,
                     copy_end: copy.end_offset,
                     source_end: end.offset,
+                    diverged_bytes: (copy.diverged_bytes >= 0)
+                        .then(|| copy.diverged_bytes.cast_unsigned()),
                 },
             ))
         });

@@ -4,6 +4,7 @@
 //! | Job | Module | Pool |
 //! | --- | --- | --- |
 //! | Read batches, search by timestamp, list aborted transactions | `read` | Read |
+//! | Measure the end of a log | `size` | Read |
 //! | Write indexes, sync, close | `flush` | Flush |
 //! | Delete segments or a partition | `remove` | Clean |
 //! | Append | `write` | Write |
@@ -16,6 +17,7 @@ mod range;
 mod read;
 mod remove;
 mod rewrite;
+mod size;
 pub(crate) mod write;
 
 pub use compact::{CompactError, CompactJob, SegmentReplacement};
@@ -26,4 +28,5 @@ pub use read::{AbortedSearch, AbortedTransaction, FileRead, TimestampAndOffset, 
 pub(crate) use read::{ReadFrom, SearchSegment, SegmentPart};
 pub use remove::{RemoveJob, RemovedSegments};
 pub(crate) use rewrite::{FileExtensions, SegmentRewriter, SourceSegment};
+pub use size::SizeSearch;
 pub use write::WriteJob;

@@ -7,7 +7,9 @@ use engine::Offset;
 
 use super::{PartitionLog, ReadRequest, ReadSource, TimestampQuery};
 use crate::error::ReadError;
-use crate::job::{AbortedSearch, FileRead, ReadFrom, SearchSegment, SegmentPart, TimestampSearch};
+use crate::job::{
+    AbortedSearch, FileRead, ReadFrom, SearchSegment, SegmentPart, SizeSearch, TimestampSearch,
+};
 use crate::segment::fetch::BatchPosition;
 use crate::segment::index::{AbortedEntry, IndexView};
 use crate::segment::{Segment, name};
@@ -98,6 +100,19 @@ impl PartitionLog {
             epochs: self.epochs.clone(),
             has_gaps: self.has_gaps(),
             swap_snapshot: self.swaps.snapshot(),
+        }
+    }
+
+    /// Returns a job that measures the local records from an offset on.
+    pub fn search_size(&self, from: Offset) -> SizeSearch {
+        let first = self.segment_index_of(from);
+        let segment = &self.segments[first];
+        SizeSearch {
+            disk: self.disk.clone(),
+            segment_bytes: self.segments.range(first..).map(|it| it.size).sum(),
+            index_path: name::file(&self.dir, segment.base, name::INDEX),
+            index: segment.offset_index.view(true),
+            relative: from - segment.base,
         }
     }
 

@@ -44,6 +44,8 @@ pub struct LogBounds {
     pub source_start: Offset,
     /// The source's high watermark.
     pub source_end: Offset,
+    /// The size of the records that differ from the source's, once the leader has measured it.
+    pub diverged_bytes: Option<u64>,
 }
 
 /// A sentence for each partition of a repair.
@@ -194,12 +196,10 @@ fn reserve(
 ) -> Result<(), String> {
     const NEGLIGIBLE_BYTES: u64 = 16 << 10;
     let Repair::Rewind(offset, bounds) = repair else { return Ok(()) };
-    let uploaded_end = topic.manifest_pointers.get(&index).map_or(0, |pointer| pointer.end);
-    let first = bounds.copy_start.max(uploaded_end);
-    let offsets_from = |start: Offset| u64::try_from(bounds.copy_end - start).unwrap_or(0);
-    let size = space.required((topic.id, index));
-    let bytes_per_offset = size.div_ceil(offsets_from(first).max(1));
-    let bytes = size.min(bytes_per_offset * offsets_from(offset.max(first)));
+    let bytes = match bounds.diverged_bytes {
+        Some(bytes) if offset > 0 => bytes,
+        _ => space.required((topic.id, index)),
+    };
     let replicas = &topic.partition(index).expect("the plan has checked it").replicas;
     if let Some(full) =
         replicas.iter().find(|id| bytes > NEGLIGIBLE_BYTES && !room.fits(**id, bytes))

@@ -237,6 +237,8 @@ pub mod response {
         pub recent_producers: Vec<i64>,
         /// In every version; tag 6.
         pub needs_recount: bool,
+        /// In every version; tag 7; default `-1`.
+        pub diverged_bytes: i64,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
@@ -261,6 +263,7 @@ pub mod response {
                 diverged_at: -1,
                 recent_producers: Vec::new(),
                 needs_recount: false,
+                diverged_bytes: -1,
                 unknown: TaggedFields::EMPTY,
             }
         }
@@ -286,6 +289,7 @@ pub mod response {
                 diverged_at: -1,
                 recent_producers: Vec::new(),
                 needs_recount: false,
+                diverged_bytes: -1,
                 unknown: TaggedFields::EMPTY,
             };
             for _ in 0..r.tag_count()? {
@@ -326,6 +330,11 @@ pub mod response {
                         this.needs_recount = r.bool()?;
                         r.finish()?;
                     }
+                    7 => {
+                        let r = &mut field;
+                        this.diverged_bytes = r.i64()?;
+                        r.finish()?;
+                    }
                     _ => this.unknown.push(tag, field.take_rest()),
                 }
             }
@@ -350,6 +359,7 @@ pub mod response {
             let tag_4 = self.diverged_at != -1;
             let tag_5 = !self.recent_producers.is_empty();
             let tag_6 = self.needs_recount;
+            let tag_7 = self.diverged_bytes != -1;
             let mut unknown = self.unknown.as_slice();
             w.tag_count(
                 usize::from(tag_0)
@@ -358,7 +368,8 @@ pub mod response {
                     + usize::from(tag_3)
                     + usize::from(tag_4)
                     + usize::from(tag_5)
-                    + usize::from(tag_6),
+                    + usize::from(tag_6)
+                    + usize::from(tag_7),
                 &self.unknown,
             )?;
             if tag_0 {
@@ -400,6 +411,12 @@ pub mod response {
             if tag_6 {
                 w.tag(&mut unknown, 6, |w| {
                     w.bool(self.needs_recount);
+                    Ok(())
+                })?;
+            }
+            if tag_7 {
+                w.tag(&mut unknown, 7, |w| {
+                    w.i64(self.diverged_bytes);
                     Ok(())
                 })?;
             }
