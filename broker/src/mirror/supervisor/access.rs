@@ -68,13 +68,16 @@ impl Supervisor {
         source: &MirrorSource,
         has_new: bool,
     ) -> SourceAcls {
-        if !self.mirror.spec.acls || !self.node.security.config.has_authorizer() {
+        let spec = &self.mirror.spec;
+        if !(spec.acls || spec.adopt_existing) || !self.node.security.config.has_authorizer() {
             return SourceAcls::NotCopied;
         }
         if !has_new {
             return SourceAcls::Unread("the next pass reads them".to_owned());
         }
-        if let Err(cause) = self.check_may_alter_cluster() {
+        if spec.acls
+            && let Err(cause) = self.check_may_alter_cluster()
+        {
             return SourceAcls::Unread(cause);
         }
         match source.admin().describe_acls(&AclFilter::default()).await {

@@ -88,7 +88,9 @@ impl Supervisor {
             }
         }
         let names: Vec<String> = listing.metadata.topics.keys().cloned().collect();
-        let has_new = names.iter().any(|name| state.image.topic(name).is_none());
+        let has_new = names
+            .iter()
+            .any(|name| state.image.topic(name).is_none_or(|topic| topic.active_link().is_none()));
         let acls = self.acls_for_new_topics(source, has_new).await;
         for names in names.chunks(TOPICS_PER_DECISION) {
             let sync = self.read_topics(source, &listing.metadata, names, acls.clone()).await;

@@ -96,6 +96,7 @@ impl Controller<'_> {
             &mut wanted,
             &mut decision.reply,
         );
+        wanted.extend(self.denials_of_replaced_copies(mirror));
         let mut local: Vec<Acl> =
             self.image.security().acls.iter().map(|acl| Acl::clone(acl)).collect();
         let in_effect = names.expand(&local);
@@ -176,6 +177,22 @@ impl Controller<'_> {
             None => false,
         });
         topics.map(|topic| topic.visible_name()).collect()
+    }
+
+    /// Returns the denials of deleted copies whose name a local topic has taken. They stay until the purge.
+    fn denials_of_replaced_copies(&self, mirror: &Mirror) -> Vec<Acl> {
+        let replaced: BTreeSet<&str> = self
+            .image
+            .topics()
+            .filter(|topic| topic.is_hidden() && topic.link.is_some())
+            .map(|topic| topic.visible_name())
+            .filter(|name| self.image.topic(name).is_some_and(|topic| topic.link.is_none()))
+            .collect();
+        let denials = mirror.copied_acls.iter().filter(|acl| {
+            acl.permission == Permission::Deny
+                && topic_of(acl).is_some_and(|name| replaced.contains(name))
+        });
+        denials.map(|acl| Acl::clone(acl)).collect()
     }
 
     /// Gives nobody new access to a copy whose topic the source no longer has. The name may belong to others there.

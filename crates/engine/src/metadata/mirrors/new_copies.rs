@@ -9,7 +9,7 @@ use wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use super::SourceTopic;
 use super::acls::ACLS_MAX;
 use crate::metadata::controller::Controller;
-use crate::metadata::image::Mirror;
+use crate::metadata::image::{Mirror, Topic};
 use crate::metadata::record::Record;
 use crate::mirror::ANYONE;
 use crate::security::SecurityRecord;
@@ -17,7 +17,7 @@ use crate::security::SecurityRecord;
 /// The source's ACLs, read after its topics were listed.
 #[derive(Clone, Debug, Default)]
 pub enum SourceAcls {
-    /// The mirror does not copy ACLs, or this cluster does not enforce them.
+    /// The mirror neither copies ACLs nor adopts topics, or one of the clusters does not enforce them.
     #[default]
     NotCopied,
     /// All of them.
@@ -69,7 +69,10 @@ impl Controller<'_> {
         acls: &SourceAcls,
         security: &SecurityConfig,
     ) -> Result<Vec<Record>, String> {
-        self.check_inherited_name(source, acls)?;
+        self.check_inherited_name(mirror, source, acls)?;
+        if !mirror.spec.acls {
+            return Ok(Vec::new());
+        }
         let local = for_topic(self.local_acls(&source.name), &source.name);
         let is_open_to_all = security.allow_by_default && local.is_empty();
         if !is_open_to_all && readers(&local).is_empty() {
@@ -109,14 +112,23 @@ impl Controller<'_> {
     }
 
     /// A reversed mirror brings back topics that were deleted here. Their names may belong to others by now.
-    fn check_inherited_name(&self, source: &SourceTopic, acls: &SourceAcls) -> Result<(), String> {
+    fn check_inherited_name(
+        &self,
+        mirror: &Mirror,
+        source: &SourceTopic,
+        acls: &SourceAcls,
+    ) -> Result<(), String> {
         let Some(link) = &source.former_link else { return Ok(()) };
         let name = &source.name;
         let deletion = self.image.topic_by_id(link.source_id).and_then(|topic| topic.deletion());
-        let mut former = match (acls, deletion) {
-            (SourceAcls::Read(acls), _) => for_topic(acls.iter(), name),
-            (_, Some(_)) => BTreeSet::new(),
-            (_, None) => return Ok(()),
+        let was_purged = self.image.deleted_topics().any(|id| id == link.source_id);
+        let mut former = match acls {
+            SourceAcls::Read(acls) if mirror.spec.acls || was_purged || deletion.is_some() => {
+                for_topic(acls.iter(), name)
+            }
+            SourceAcls::Unread(_) if was_purged => BTreeSet::new(),
+            _ if deletion.is_some() => BTreeSet::new(),
+            _ => return Ok(()),
         };
         let at_deletion = deletion.into_iter().flat_map(|deletion| &deletion.acls);
         former.extend(at_deletion.map(|acl| Acl::clone(acl)));
@@ -124,11 +136,24 @@ impl Controller<'_> {
         // A wildcard is not granted with a name in mind.
         let by_name = self.local_acls(name).into_iter().filter(|acl| acl.resource_name != "*");
         let current = for_topic(by_name, name);
-        match readers(&current).difference(&former).next() {
-            Some(heir) if !former.contains(ANYONE) => Err(format!(
+        let heirs = &readers(&current) - &former;
+        match (heirs.first().filter(|_| !former.contains(ANYONE)), acls) {
+            (None, _) => Ok(()),
+            (Some(heir), SourceAcls::Unread(cause)) => Err(format!(
+                "it was deleted here, and waits for the source's ACLs to show that {heir} may read it: {cause}"
+            )),
+            (Some(heir), _) => Err(format!(
                 "{heir} may read this name here, but not the topic that was copied; hint: delete the topic in the source, exclude it, or remove that ACL"
             )),
-            _ => Ok(()),
         }
     }
+}
+
+/// Whether linking this topic would bring records under its name that its readers have never had.
+pub(super) fn is_new_copy(local: Option<&Topic>, source: &SourceTopic) -> bool {
+    local.is_none_or(|local| {
+        let is_origin = source.former_link.as_ref().is_some_and(|link| link.source_id == local.id);
+        let was_copy = local.link.as_ref().is_some_and(|link| link.is_from(source.id));
+        local.active_link().is_none() && !is_origin && !was_copy
+    })
 }

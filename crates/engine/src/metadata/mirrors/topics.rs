@@ -8,6 +8,7 @@ use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::mirror::{Problem, ProblemReason, SourceSettings, StopReason};
 use wire::ownership::{Change, ObjectKind};
 
+use super::new_copies::is_new_copy;
 use super::settings::record_tombstone_retention;
 use super::{ItemResults, SourceAcls};
 use crate::ids::TopicId;
@@ -97,16 +98,16 @@ impl Controller<'_> {
             .filter(|source| self.image.should_copy(&sync.name, &source.name, source.is_selected))
         {
             let problems = results.entry(source.name.clone()).or_default();
-            match (self.link_for(sync, mirror, source, security), self.image.topic(&source.name)) {
+            let local = self.image.topic(&source.name);
+            let link = self.link_for(sync, mirror, source, security).and_then(|link| {
+                if is_new_copy(local.map(|it| &**it), source) {
+                    records.extend(self.guard_new_copy(&mut next, source, &sync.acls, security)?);
+                }
+                Ok(link)
+            });
+            match (link, local) {
                 (Err(cause), _) => problems.push(not_mirrored(&source.name, cause)),
                 (Ok(mut link), None) => {
-                    match self.guard_new_copy(&mut next, source, &sync.acls, security) {
-                        Ok(denials) => records.extend(denials),
-                        Err(cause) => {
-                            problems.push(not_mirrored(&source.name, cause));
-                            continue;
-                        }
-                    }
                     let mut overrides = self.own_settings_of_deleted(source);
                     link.settings = self.follow_settings(source, &overrides, &link, problems);
                     overrides.extend(link.settings.clone());

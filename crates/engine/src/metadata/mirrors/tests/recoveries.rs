@@ -130,10 +130,12 @@ fn a_link_forgets_the_records_that_its_log_has_lost() {
 
 #[test]
 fn a_repair_needs_room_for_what_it_sets_aside_and_names_all_that_differs() {
-    for (policy, capacity, expected) in [
-        ("delete", 1_000_000, "from offset 9 on aside"),
-        ("compact", 1_000_000, "broker 1 has no room"),
-        ("compact", 2_000_000, "only this cluster has offsets 9 to 9"),
+    for (policy, capacity, diverged_bytes, expected) in [
+        ("delete", 1_000_000, Some(55_000), "from offset 9 on aside"),
+        ("delete", 1_000_000, Some(500_000), "broker 1 has no room"),
+        ("delete", 1_000_000, None, "broker 1 has no room"),
+        ("compact", 1_000_000, Some(55_000), "broker 1 has no room"),
+        ("compact", 2_000_000, Some(55_000), "only this cluster has offsets 9 to 9"),
     ] {
         let mut cluster = Cluster::mirroring();
         cluster.set("cleanup.policy", policy);
@@ -145,7 +147,7 @@ fn a_repair_needs_room_for_what_it_sets_aside_and_names_all_that_differs() {
             ..Capacities::default()
         };
         let report = cluster.repair_within(
-            LogBounds { copy_end: 10, source_end: 10, ..LogBounds::default() },
+            LogBounds { copy_end: 10, source_end: 10, diverged_bytes, ..LogBounds::default() },
             space,
         );
         assert!(format!("{report:?}").contains(expected), "{report:?}");
@@ -159,33 +161,64 @@ fn a_deleted_copy_keeps_its_denials() {
     cluster.sync_acls(Some(1), &denial, false);
     cluster.hide_copy();
     assert_eq!(cluster.sync_acls(None, &[], false), denial);
+    cluster.create("t", 1, 1);
+    assert_eq!(cluster.sync_acls(None, &[], false), denial, "a swap can bring it back");
 }
 
 #[test]
 fn a_new_copy_that_a_local_acl_opens_gets_its_denials_first() {
-    let mut cluster = Cluster::with_brokers(3);
-    cluster.alter(MirrorOperation::Create, None).unwrap();
-    let wildcard = Acl { resource_name: "*".to_owned(), ..acl("guest", Permission::Allow) };
-    cluster.run(|it| it.create_acls(vec![Some(wildcard.clone())]));
-    cluster.sync_with(source_topic(1, 2, "1000"), SourceAcls::Unread("timed out".to_owned()));
-    assert!(cluster.image.topic("t").is_none());
+    for is_prepared in [false, true] {
+        let mut cluster = Cluster::with_brokers(3);
+        let mut create = request(MirrorOperation::Create, None);
+        create.spec.acls = true;
+        cluster.run(|it| it.alter_mirror(&create)).unwrap();
+        if is_prepared {
+            cluster.create("t", 2, 3);
+        }
+        let empty_local = cluster.image.topic("t").map(|it| it.id);
+        let topic = SourceTopic { empty_local, ..source_topic(1, 2, "1000") };
+        let wildcard = Acl { resource_name: "*".to_owned(), ..acl("guest", Permission::Allow) };
+        cluster.run(|it| it.create_acls(vec![Some(wildcard.clone())]));
+        cluster.sync_with(topic.clone(), SourceAcls::Unread("timed out".to_owned()));
+        assert!(cluster.image.topic("t").is_none_or(|it| it.link.is_none()));
 
-    let denial = acl("guest", Permission::Deny);
-    let acls = SourceAcls::Read([denial.clone()].into());
-    assert_eq!(cluster.sync_with(source_topic(1, 2, "1000"), acls), []);
-    assert!(cluster.image.security().acls.iter().any(|acl| **acl == denial));
-    assert_eq!(cluster.sync_acls(Some(1), &[], false), [wildcard], "the mirror owns the denial");
+        let denial = acl("guest", Permission::Deny);
+        assert_eq!(cluster.sync_with(topic, SourceAcls::Read([denial.clone()].into())), []);
+        assert!(cluster.image.security().acls.iter().any(|acl| **acl == denial));
+        assert_eq!(
+            cluster.sync_acls(Some(1), &[], false),
+            [wildcard],
+            "the mirror owns the denial"
+        );
+    }
 }
 
 #[test]
 fn a_reversed_mirror_does_not_return_a_topic_to_whoever_has_its_name_now() {
-    let mut cluster = Cluster::mirroring();
-    let link = MirrorLink { source_id: cluster.hide_copy(), ..Default::default() };
-    let returning = SourceTopic { former_link: Some(Arc::new(link)), ..source_topic(2, 2, "1000") };
-    let heir = acl("heir", Permission::Allow);
-    cluster.run(|it| it.create_acls(vec![Some(heir.clone())]));
-    assert_eq!(cluster.sync(returning.clone()), [ProblemReason::TopicNotMirrored]);
-    assert_eq!(cluster.sync_with(returning, SourceAcls::Read([heir].into())), []);
+    for (is_purged, is_recreated) in [(false, false), (true, false), (true, true)] {
+        let mut cluster = Cluster::mirroring();
+        let link = MirrorLink { source_id: cluster.hide_copy(), ..Default::default() };
+        if is_purged {
+            cluster.run(|it| it.purge_topic(link.source_id)).unwrap();
+        }
+        if is_recreated {
+            cluster.create("t", 2, 3);
+        }
+        let returning = SourceTopic {
+            former_link: Some(Arc::new(link)),
+            empty_local: cluster.image.topic("t").map(|it| it.id),
+            ..source_topic(2, 2, "1000")
+        };
+        let heir = acl("heir", Permission::Allow);
+        cluster.run(|it| it.create_acls(vec![Some(heir.clone())]));
+        for acls in [SourceAcls::Read([].into()), SourceAcls::Unread("denied".to_owned())] {
+            assert_eq!(
+                cluster.sync_with(returning.clone(), acls),
+                [ProblemReason::TopicNotMirrored]
+            );
+        }
+        assert_eq!(cluster.sync_with(returning, SourceAcls::Read([heir].into())), []);
+    }
 }
 
 #[test]
