@@ -126,7 +126,8 @@ pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {
         ));
     }
     if !summary.lost.is_empty() {
-        return Err(Failure::new("records of an earlier redrive were lost").hint(
+        let verb = if summary.lost.iter().any(|it| it.is_certain) { "were" } else { "may be" };
+        return Err(Failure::new(format!("records of an earlier redrive {verb} lost")).hint(
             "with the same destination, --resend-lost sends those letters again, even if some of their jobs were done; --skip-lost accepts the loss",
         ));
     }

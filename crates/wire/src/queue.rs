@@ -253,6 +253,10 @@ pub struct Lineage {
     pub copied_ends: Vec<i64>,
     /// The names that it had before it was undeleted.
     pub former_names: Vec<String>,
+    /// Grows whenever a partition may have lost records. It is 0 until the first time.
+    pub loss_mark: i64,
+    /// The lowest offset that may have been reused after such a loss, by partition.
+    pub lost_from: Vec<i64>,
 }
 
 impl Lineage {
@@ -274,6 +278,9 @@ impl Lineage {
         for name in &self.former_names {
             w.str(false, name).expect("topic names are short");
         }
+        w.i64(self.loss_mark);
+        w.i32(self.lost_from.len() as i32);
+        self.lost_from.iter().for_each(|offset| w.i64(*offset));
     }
 
     /// Decodes a lineage.
@@ -283,6 +290,8 @@ impl Lineage {
             source_id: r.uuid()?,
             copied_ends: r.array(false, size_of::<i64>(), Reader::i64)?,
             former_names: r.array(false, size_of::<i16>(), |r| Ok(r.str(false)?.to_string()))?,
+            loss_mark: r.i64()?,
+            lost_from: r.array(false, size_of::<i64>(), Reader::i64)?,
         })
     }
 }

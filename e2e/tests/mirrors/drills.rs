@@ -200,24 +200,24 @@ fn a_topic_that_is_copied_again_names_the_standbys_settings_that_it_takes() -> R
 }
 
 /// Has a queue fail all jobs of the topic `jobs`. Its dead letters go to `dlq.workers`.
-fn fail_jobs(cluster: &Cluster, group: &str) -> Result<()> {
+fn fail_jobs(cluster: &Cluster, group: &str, has_copies: bool) -> Result<()> {
     cluster.configure_queue(group, &[])?;
     cluster.run_klamm(&format!(
-        "group alter {group} -c errors.deadletterqueue.topic.name=dlq.workers"
+        "group alter {group} -c errors.deadletterqueue.topic.name=dlq.workers -c errors.deadletterqueue.copy.record.enable={has_copies}"
     ))?;
     let mut consume = cluster.command(&format!("consume jobs -g {group} --queue -e"))?;
     consume.args(["--exec", "exit 65"]).output()?;
     Ok(())
 }
 
-#[test]
-fn a_redrive_that_a_repair_has_set_aside_is_reported_and_can_be_repeated() -> Result<()> {
+/// Returns a cluster where a repair has replaced the redriven jobs 1 and 2 with 3, 4 and 5.
+fn lose_a_redrive(has_copies: bool) -> Result<Cluster> {
     let (east, west) = start_pair(&[])?;
     east.run_klamm("topic create jobs -p 1")?;
     east.create_dead_letter_topic("workers")?;
     east.produce("jobs", "1\n2\n")?;
-    fail_jobs(&east, "workers")?;
-    fail_jobs(&east, "auditors")?;
+    fail_jobs(&east, "workers", has_copies)?;
+    fail_jobs(&east, "auditors", has_copies)?;
     wait_for(&east, "consume dlq.workers -e -f %o,", "0,1,2,3,")?;
     follow(&west, &east, "--wait")?;
     west.run_klamm("mirror failover m --yes")?;
@@ -226,7 +226,32 @@ fn a_redrive_that_a_repair_has_set_aside_is_reported_and_can_be_repeated() -> Re
     follow(&east, &west, "--adopt-existing")?;
     wait_for(&east, "mirror repair m --yes", "set the records from offset 2 on aside")?;
     east.run_klamm("mirror cutover m --wait 1m")?;
+    Ok(east)
+}
 
+#[test]
+fn a_lost_redrive_is_reported_after_its_offsets_are_trimmed_and_its_topic_is_renamed() -> Result<()>
+{
+    let east = lose_a_redrive(true)?;
+    east.run_klamm("cluster config -c klamm.deleted.topic.retention.ms=3600000")?;
+    east.run_klamm("topic trim jobs --before 4")?;
+    east.run_klamm("topic delete jobs")?;
+    east.run_klamm("topic undelete jobs --as tasks")?;
+
+    assert_prints(
+        &east,
+        "redrive dlq.workers tasks",
+        &["exit code 1", "tasks may have lost records"],
+    );
+    east.run_klamm("redrive dlq.workers tasks --resend-lost --count 1")?;
+    east.run_klamm("redrive dlq.workers tasks")?;
+    assert_eq!(east.run_klamm("consume tasks -e -f %s,")?, "5,1,2,");
+    Ok(())
+}
+
+#[test]
+fn a_redrive_that_a_repair_has_set_aside_is_reported_and_can_be_repeated() -> Result<()> {
+    let east = lose_a_redrive(false)?;
     let report = ["exit code 1", "jobs has lost records that were redriven from offsets 0 to 1"];
     assert_prints(&east, "redrive dlq.workers jobs", &report);
     east.run_klamm("redrive dlq.workers jobs --resend-lost --count 1")?;

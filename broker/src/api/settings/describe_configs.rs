@@ -107,7 +107,7 @@ fn former_link(state: &State, requested: &DescribeConfigsResource) -> wire::Tagg
     fields
 }
 
-/// Tells a redrive, if it asks, what else dead letters may call a topic.
+/// Tells a redrive, if it asks, what else dead letters may call a topic, and where it has lost records.
 fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<wire::TaggedFields> {
     if requested.resource_type != Resource::TOPIC || !has_tag(&requested.unknown, LINEAGE_TAG) {
         return None;
@@ -122,6 +122,10 @@ fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<wire::T
         former_names: former.map(|former| former.name.to_string()).collect(),
         ..Lineage::default()
     };
+    for partition in &topic.partitions {
+        lineage.loss_mark += partition.truncation_epoch().map_or(0, |epoch| i64::from(epoch.0) + 1);
+        lineage.lost_from.push(partition.truncated_since(None).unwrap_or(i64::MAX));
+    }
     if let Some(link) = &topic.link {
         lineage.is_read_only = link.promotion.is_none();
         lineage.source_id = link.source_id;

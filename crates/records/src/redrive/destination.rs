@@ -25,6 +25,7 @@ pub(super) enum SendError {
 
 pub(super) struct Destination {
     pub(super) topic_id: wire::Uuid,
+    pub(super) loss_mark: i64,
     partitions: u32,
     /// Whether the topic may be compacted, for all that this user can know.
     pub(super) may_be_compacted: bool,
@@ -78,6 +79,7 @@ impl Destination {
         };
         Ok(Self {
             topic_id: metadata.id,
+            loss_mark: lineage(admin, name).await?.loss_mark,
             partitions: metadata.partitions.len().max(1) as u32,
             may_be_compacted: policy.is_none() && !options.allow_compacted,
             is_compacted,

@@ -117,6 +117,8 @@ pub struct Loss {
     pub letters: i64,
     /// The topic that has lost the records.
     pub destination: String,
+    /// False if the records cannot be compared, and the topic may have lost some since.
+    pub is_certain: bool,
 }
 
 /// What a run has done.
@@ -160,8 +162,9 @@ impl Summary {
         let offline = self.offline.iter().map(|index| {
             format!("{dead_letter_topic}-{index} has no leader, so its letters stay pending")
         });
-        let lost = self.lost.iter().map(|Loss { partition, first_offset, last_offset, letters, destination }| {
-            format!("{destination} has lost records that were redriven from offsets {first_offset} to {last_offset} of {dead_letter_topic}-{partition} (up to {letters})")
+        let lost = self.lost.iter().map(|Loss { partition, first_offset, last_offset, letters, destination, is_certain }| {
+            let verb = if *is_certain { "has" } else { "may have" };
+            format!("{destination} {verb} lost records that were redriven from offsets {first_offset} to {last_offset} of {dead_letter_topic}-{partition} (up to {letters})")
         });
         let unchecked = self.unchecked.iter().map(|(topic, cause)| {
             format!(

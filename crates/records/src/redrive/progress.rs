@@ -182,6 +182,32 @@ impl Progress {
         topic: &str,
     ) -> Result<Self, Error> {
         let group = format!("{REDRIVE_PREFIX}{former_name}:{topic}");
+        Self::load_group(admin, dead_letter_topic, group, topic).await
+    }
+
+    /// Reads the stored progress again.
+    pub(super) async fn reload(
+        &mut self,
+        admin: &Admin,
+        dead_letter_topic: &str,
+    ) -> Result<(), Error> {
+        *self = Self::load_group(admin, dead_letter_topic, self.group.clone(), &self.topic).await?;
+        Ok(())
+    }
+
+    /// Keeps other runs from changing the progress.
+    pub(super) async fn lock(&self, admin: &Admin) -> Result<GroupLock, Error> {
+        GroupLock::acquire(admin.cluster(), &self.group).await?.ok_or_else(|| {
+            Error::invalid("another redrive of these letters is running; hint: wait until it ends")
+        })
+    }
+
+    async fn load_group(
+        admin: &Admin,
+        dead_letter_topic: &str,
+        group: String,
+        topic: &str,
+    ) -> Result<Self, Error> {
         let unreadable = |name: &str| {
             Error::Invalid(format!(
                 "the progress in group {name} is missing or malformed; hint: reset group {group} to the \

@@ -2,11 +2,13 @@
 //!
 //! A restore, an unclean election or a mirror's repair removes the end of a log, but can leave the
 //! progress. So a run's last record in each partition stands for its other records there.
+//! Where no record can be compared, the losses that the cluster has recorded decide.
 
 use std::collections::BTreeMap;
 
 use client::partitioner::murmur2;
 use wire::Uuid;
+use wire::queue::Lineage;
 
 use super::ranges::{Ranges, decode_numbers, encode_numbers};
 
@@ -20,6 +22,17 @@ const KEEP_MS: i64 = 24 * 60 * 60 * 1000;
 const KEEP_MIN_MS: i64 = 2 * 60 * 60 * 1000;
 /// A longer list of letters becomes one range.
 const LETTERS_BYTES: usize = 200;
+
+/// What has become of redriven records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Presence {
+    /// They exist, or were deleted by retention, by compaction or with their topic.
+    Kept = 0,
+    /// They cannot be compared, and their topic may have lost records since.
+    Doubtful = 1,
+    /// The log ends before one of them, or has something else at its offset.
+    Lost = 2,
+}
 
 /// A record in a partition of the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,19 +59,49 @@ pub(super) struct Receipt {
     pub(super) letters: Ranges,
     /// Whether compaction may remove the records.
     pub(super) may_be_compacted: bool,
-    /// Whether a loss was found, on which the user has yet to decide.
-    pub(super) is_lost: bool,
+    /// The result of the last check. Unless the records were kept, the user has yet to decide on it.
+    pub(super) presence: Presence,
+    /// The destination's [`Lineage::loss_mark`] before the first run.
+    pub(super) loss_mark: i64,
+    /// Whether partitions were left out for lack of room.
+    pub(super) is_partial: bool,
     /// The last record in each partition of the destination.
     pub(super) last_records: BTreeMap<i32, Written>,
 }
 
 impl Receipt {
+    pub(super) fn is_lost(&self) -> bool {
+        self.presence != Presence::Kept
+    }
+
+    /// Judges a partition whose record cannot be compared, or was left out, by the history of the
+    /// topic that is the destination now.
+    pub(super) fn infer(&self, index: i32, topic_id: Uuid, lineage: &Lineage) -> Presence {
+        let offset = self.last_records.get(&index).map(|it| it.offset);
+        let lost_from = lineage.lost_from.get(index as usize).copied().unwrap_or(i64::MAX);
+        let is_intact = offset.map_or(lost_from == i64::MAX, |offset| offset < lost_from);
+        let is_kept = if topic_id == self.topic_id {
+            is_intact || lineage.loss_mark == self.loss_mark
+        } else {
+            // A mirror copies the progress only after the records that were written before it.
+            let was_copied = offset.is_none_or(|offset| lineage.is_copy(index, offset));
+            lineage.source_id == self.topic_id && was_copied && is_intact
+        };
+        if is_kept { Presence::Kept } else { Presence::Doubtful }
+    }
+
     pub(super) fn is_expired(&self, now_ms: i64) -> bool {
         now_ms.saturating_sub(self.started_ms) > KEEP_MS
     }
 
     pub(super) fn encode(&self) -> String {
-        let mut numbers = vec![self.started_ms, self.may_be_compacted.into(), self.is_lost.into()];
+        let mut numbers = vec![
+            self.started_ms,
+            self.may_be_compacted.into(),
+            self.presence as i64,
+            self.loss_mark,
+            self.is_partial.into(),
+        ];
         for (partition, record) in &self.last_records {
             numbers.extend([i64::from(*partition), record.offset, record.checksum]);
         }
@@ -80,7 +123,8 @@ impl Receipt {
         let Ok(topic_id) = topic_id.parse() else { return None };
         let (letters, numbers) = numbers.split_once(':')?;
         let numbers = decode_numbers(numbers)?;
-        let (&[started_ms, may_be_compacted, is_lost], records) = numbers.split_first_chunk()?;
+        let (&[started_ms, may_be_compacted, presence, loss_mark, is_partial], records) =
+            numbers.split_first_chunk()?;
         let mut last_records = BTreeMap::new();
         for record in records.chunks(3) {
             let &[partition, offset, checksum] = record else { return None };
@@ -94,15 +138,19 @@ impl Receipt {
             started_ms,
             letters: Ranges::decode(letters)?,
             may_be_compacted: may_be_compacted != 0,
-            is_lost: is_lost != 0,
+            presence: [Presence::Kept, Presence::Doubtful, Presence::Lost]
+                .into_iter()
+                .find(|it| *it as i64 == presence)?,
+            loss_mark,
+            is_partial: is_partial != 0,
             last_records,
         })
     }
 
     pub(super) fn can_extend(&self, later: &Self) -> bool {
         self.destination == later.destination
-            && self.is_lost == later.is_lost
-            && (self.is_lost || self.topic_id == later.topic_id)
+            && self.is_lost() == later.is_lost()
+            && (self.is_lost() || self.topic_id == later.topic_id)
     }
 
     /// Adds what was sent later to the same topic.
@@ -110,6 +158,8 @@ impl Receipt {
         assert!(self.can_extend(&later), "a receipt is for one topic");
         self.started_ms = later.started_ms;
         self.may_be_compacted |= later.may_be_compacted;
+        self.is_partial |= later.is_partial;
+        self.presence = self.presence.max(later.presence);
         self.letters.extend(&later.letters);
         if self.letters.encode().len() > LETTERS_BYTES {
             self.letters.insert(self.letters.start()..self.letters.end());
@@ -127,7 +177,7 @@ impl Receipt {
 pub(super) fn trim(receipts: &mut Vec<Receipt>) {
     let newest_ms = receipts.iter().map(|it| it.started_ms).max().unwrap_or(0);
     while receipts.iter().map(|it| it.encode().len() + 1).sum::<usize>() > RECEIPTS_BYTES {
-        let is_old = |it: &Receipt| !it.is_lost && newest_ms - it.started_ms > KEEP_MIN_MS;
+        let is_old = |it: &Receipt| !it.is_lost() && newest_ms - it.started_ms > KEEP_MIN_MS;
         if let Some(old) = receipts.iter().position(is_old) {
             receipts.remove(old);
         } else if let Some((earlier, later)) = closest_pair(receipts) {
@@ -137,8 +187,9 @@ pub(super) fn trim(receipts: &mut Vec<Receipt>) {
             && widest.last_records.len() > 1
         {
             widest.last_records.pop_last();
+            widest.is_partial = true;
         } else {
-            let oldest = receipts.iter().position(|it| !it.is_lost).unwrap_or(0);
+            let oldest = receipts.iter().position(|it| !it.is_lost()).unwrap_or(0);
             receipts.remove(oldest);
         }
     }
@@ -164,7 +215,9 @@ mod tests {
             started_ms: 1_800_000_000_000,
             letters: (5..900).into(),
             may_be_compacted: false,
-            is_lost: false,
+            presence: Presence::Kept,
+            loss_mark: 3,
+            is_partial: false,
             last_records: records.collect(),
         }
     }
@@ -178,12 +231,37 @@ mod tests {
 
     #[test]
     fn trimming_forgets_neither_a_loss_nor_the_letters_of_a_recent_run() {
-        let lost = Receipt { is_lost: true, started_ms: 0, ..receipt(0) };
+        let lost = Receipt { presence: Presence::Lost, started_ms: 0, ..receipt(0) };
         let later = Receipt { letters: (900..1000).into(), ..receipt(250) };
         let mut receipts = vec![lost.clone(), receipt(80), later];
         trim(&mut receipts);
         assert_eq!(receipts[0], lost);
         assert_eq!(receipts[1].letters, (5..1000).into());
         assert!((80..250).contains(&receipts[1].last_records.len()));
+        assert!(receipts[1].is_partial);
+    }
+
+    #[test]
+    fn a_record_that_cannot_be_compared_is_in_doubt_only_after_a_loss_that_may_include_it() {
+        use Presence::{Doubtful, Kept};
+        let receipt = receipt(1);
+        for (id, source, loss_mark, lost_from, listed_and_left_out) in [
+            (1, 0, 3, 7, [Kept, Kept]),
+            (1, 0, 4, 7, [Doubtful, Doubtful]),
+            (1, 0, 4, 2_000_000_000, [Kept, Doubtful]),
+            (2, 1, 0, i64::MAX, [Kept, Kept]),
+            (2, 1, 3, 7, [Doubtful, Doubtful]),
+            (2, 0, 0, i64::MAX, [Doubtful, Doubtful]),
+        ] {
+            let lineage = Lineage {
+                source_id: Uuid([source; 16]),
+                copied_ends: vec![i64::MAX; 2],
+                loss_mark,
+                lost_from: vec![lost_from; 2],
+                ..Lineage::default()
+            };
+            let inferred = [0, 1].map(|index| receipt.infer(index, Uuid([id; 16]), &lineage));
+            assert_eq!(inferred, listed_and_left_out, "{id} {lineage:?}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! One run of a redrive: reads the pending letters, decides on each, and sends them in steps.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use client::admin::OffsetSpec;
@@ -14,9 +14,9 @@ use client::{
 use super::destination::{Destination, SendError};
 use super::losses::LossCheck;
 use super::progress::SKIPPED;
-use super::receipts::{Receipt, Written};
+use super::receipts::{Presence, Receipt, Written};
 use super::source::{Origin, Source, consumer_at, is_denied, lineage};
-use super::{Bounds, Letter, LetterState, NAMED_MAX, Options, Progress, Summary, Unsent};
+use super::{Bounds, Letter, LetterState, NAMED_MAX, OnLoss, Options, Progress, Summary, Unsent};
 use crate::Error;
 use crate::codec::{Decoded, Decoder, Part};
 use crate::dead_letter::{has_copy, header, is_added};
@@ -56,12 +56,13 @@ pub async fn run(
         admin,
         progress,
         lock: None,
+        former_locks: BTreeMap::new(),
         queued: Vec::new(),
         is_stopping,
         summary,
     };
     let result = Box::pin(redrive.run(&bounds, metadata.id)).await;
-    if let Some(lock) = redrive.lock {
+    for lock in redrive.former_locks.into_values().chain(redrive.lock) {
         lock.release().await;
     }
     result
@@ -84,6 +85,9 @@ async fn former_progress(
             }
         }
     }
+    // A topic can have had a name twice.
+    former.sort_by(|a, b| a.group.cmp(&b.group));
+    former.dedup_by(|a, b| a.group == b.group);
     Ok(former)
 }
 
@@ -147,6 +151,8 @@ struct Redrive<'a> {
     former: Vec<Progress>,
     /// Held unless this is a dry run.
     lock: Option<GroupLock>,
+    /// The locks of the former progress that this run may change, by group.
+    former_locks: BTreeMap<String, GroupLock>,
     queued: Vec<(Pending, ProducerRecord)>,
     is_stopping: &'a Cell<bool>,
     summary: &'a mut Summary,
@@ -154,7 +160,6 @@ struct Redrive<'a> {
 
 impl Redrive<'_> {
     async fn run(&mut self, bounds: &Bounds, topic_id: wire::Uuid) -> Result<(), Error> {
-        let Options { dead_letter_topic, topic, dry_run, .. } = self.options;
         self.count_deleted(bounds);
         if self.summary.deleted == 0
             && bounds.iter().all(|(partition, log)| self.pending(partition, log).is_empty())
@@ -162,14 +167,8 @@ impl Redrive<'_> {
         {
             return Ok(());
         }
-        if !dry_run {
-            let lock = GroupLock::acquire(self.admin.cluster(), &self.progress.group).await?;
-            self.lock = Some(lock.ok_or_else(|| {
-                Error::invalid(
-                    "another redrive of these letters is running; hint: wait until it ends",
-                )
-            })?);
-            self.progress = Progress::load(&self.admin, dead_letter_topic, topic).await?;
+        if !self.options.dry_run {
+            self.lock().await?;
         }
         self.check_losses(bounds).await?;
         self.count_deleted(bounds);
@@ -186,11 +185,46 @@ impl Redrive<'_> {
             self.progress.set_topic_id(partition.partition, topic_id);
             self.recall_sent(partition, log).await?;
         }
+        self.store_former(bounds).await?;
         if self.is_done() {
             return Ok(());
         }
         for (partition, log) in bounds {
             self.redrive_partition(partition, log).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes the progress, and that under former names if this run may settle a loss in it.
+    async fn lock(&mut self) -> Result<(), Error> {
+        let letters = &self.options.dead_letter_topic;
+        self.lock = Some(self.progress.lock(&self.admin).await?);
+        self.progress.reload(&self.admin, letters).await?;
+        for former in &mut self.former {
+            former.reload(&self.admin, letters).await?;
+            if self.options.on_loss != OnLoss::Report && !former.receipts().is_empty() {
+                self.former_locks.insert(former.group.clone(), former.lock(&self.admin).await?);
+                former.reload(&self.admin, letters).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the current progress first, so that a receipt stays until its letters are pending in both.
+    async fn store_former(&mut self, bounds: &Bounds) -> Result<(), Error> {
+        if self.former_locks.is_empty() {
+            return Ok(());
+        }
+        for (partition, log) in bounds {
+            self.make_room(partition).await?;
+            self.store(partition, log.start).await?;
+        }
+        for former in &mut self.former {
+            let Some(lock) = self.former_locks.get(&former.group) else { continue };
+            for partition in bounds.keys() {
+                former.make_room(&self.admin, partition).await?;
+                former.store(lock, partition, 0).await?;
+            }
         }
         Ok(())
     }
@@ -204,9 +238,18 @@ impl Redrive<'_> {
 
     /// Looks for the records of earlier runs, and returns whether that has changed the progress.
     async fn check_losses(&mut self, bounds: &Bounds) -> Result<bool, Error> {
+        self.summary.lost.clear();
+        self.summary.unchecked.clear();
         let mut check = LossCheck::new(&self.admin, self.options);
-        let has_changed = Box::pin(check.run(&mut self.progress, self.summary)).await;
-        Box::pin(check.make_pending(&mut self.progress, &self.source, bounds)).await?;
+        let mut has_changed = Box::pin(check.run(&mut self.progress, self.summary)).await;
+        Box::pin(check.make_pending(&mut self.progress, None, &self.source, bounds)).await?;
+        for former in &mut self.former {
+            let mut check = LossCheck::new(&self.admin, self.options);
+            has_changed |= Box::pin(check.run(former, self.summary)).await
+                && self.options.on_loss != OnLoss::Report;
+            let successor = Some(&mut self.progress);
+            Box::pin(check.make_pending(former, successor, &self.source, bounds)).await?;
+        }
         Ok(has_changed)
     }
 
@@ -496,7 +539,9 @@ impl Redrive<'_> {
             started_ms: self.started_ms,
             letters: pending.offsets.clone().into(),
             may_be_compacted: self.options.allow_compacted,
-            is_lost: false,
+            presence: Presence::Kept,
+            loss_mark: self.destination.loss_mark,
+            is_partial: false,
             last_records: written.into_iter().collect(),
         };
         self.progress.add_receipt(pending.letter.partition, receipt);

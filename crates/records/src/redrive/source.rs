@@ -12,7 +12,7 @@ use client::{
 use wire::queue::Lineage;
 use wire::{ErrorCode, Uuid};
 
-use super::receipts::{Receipt, Written};
+use super::receipts::{Presence, Receipt, Written};
 use crate::Error;
 use crate::dead_letter::{has_copy, header, is_added};
 use crate::position::find_topic;
@@ -37,15 +37,6 @@ enum Identity {
     Content(u64),
     /// It was written in this leader epoch or before.
     Epoch(i32),
-}
-
-/// What has become of redriven records.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Presence {
-    /// They exist, or were deleted by retention, by compaction or with their topic.
-    Kept,
-    /// The log ends before one of them, or has something else at its offset.
-    Lost,
 }
 
 /// The topic whose records failed, or the one to which they were sent.
@@ -86,58 +77,82 @@ impl Source {
             || (id == self.lineage.source_id && !id.is_zero())
     }
 
+    /// Whether this is the receipt's destination under a new name.
+    pub(super) fn was_renamed_since(&self, receipt: &Receipt) -> bool {
+        self.has_id(receipt.topic_id) && self.lineage.former_names.contains(&receipt.destination)
+    }
+
     /// Looks for the records of an earlier run. A loss in one partition counts even if another cannot be read.
     pub(super) async fn presence(&mut self, receipt: &Receipt) -> Result<Presence, Error> {
+        let is_expired = receipt.is_expired(self.cluster.world().clock.wall_ms());
         // Another topic of this name may be a new copy. After a day, it is more likely a replacement.
-        let is_replaced = !self.has_id(receipt.topic_id)
-            && receipt.is_expired(self.cluster.world().clock.wall_ms());
-        let mut result = Ok(Presence::Kept);
-        if self.metadata.is_none() || is_replaced {
-            return result;
-        }
+        let is_replaced = !self.has_id(receipt.topic_id) && is_expired;
+        let Some(topic) = self.metadata.clone().filter(|_| !is_replaced) else {
+            return Ok(Presence::Kept);
+        };
+        let mut failure = None;
+        let is_left_out =
+            |index: &i32| receipt.is_partial && !receipt.last_records.contains_key(index);
+        let mut uncompared: Vec<i32> =
+            topic.partitions.keys().copied().filter(is_left_out).collect();
         for (index, written) in &receipt.last_records {
-            let partition = self.metadata.as_ref().and_then(|it| it.partitions.get(index));
-            let Some(partition) = partition else { return Ok(Presence::Lost) };
+            let Some(partition) = topic.partitions.get(index) else { return Ok(Presence::Lost) };
             if partition.leader.is_none() {
-                result = Err(Error::Invalid(format!("partition {index} has no leader")));
+                failure = Some(Error::Invalid(format!("partition {index} has no leader")));
                 continue;
             }
             let has_given_up = self.unavailable.len() >= FAILED_READS_MAX;
             let mut failures = self.unavailable.iter();
             if let Some((_, cause)) = failures.find(|(failed, _)| has_given_up || *failed == index)
             {
-                result = Err(Error::Invalid(cause.clone()));
+                failure = Some(Error::Invalid(cause.clone()));
                 continue;
             }
-            match self.is_lost(*index, *written, receipt.may_be_compacted).await {
-                Ok(true) => return Ok(Presence::Lost),
-                Ok(false) => {}
+            match self.compare(*index, *written, receipt.may_be_compacted).await {
+                Ok(Some(Presence::Kept)) => {}
+                Ok(Some(presence)) => return Ok(presence),
+                Ok(None) => uncompared.push(*index),
                 Err(error) => {
                     self.unavailable.insert(*index, error.to_string());
-                    result = Err(error);
+                    failure = Some(error);
                 }
             }
         }
-        result
+        let is_doubtful =
+            |index: &i32| receipt.infer(*index, topic.id, &self.lineage) == Presence::Doubtful;
+        if self.lineage.lost_from.is_empty() {
+            if !uncompared.is_empty() && !is_expired {
+                failure.get_or_insert_with(|| Error::invalid("not all of them can be read, and the topic's past losses are not known without DescribeConfigs on Klamm 0.3.0 or later"));
+            }
+        } else if uncompared.iter().any(is_doubtful) {
+            return Ok(Presence::Doubtful);
+        }
+        failure.map_or(Ok(Presence::Kept), Err)
     }
 
-    /// Without Read, this compares only the end of the log.
-    async fn is_lost(
+    /// Returns `None` if the offset has been deleted or compacted, or the user lacks Read.
+    async fn compare(
         &mut self,
         index: i32,
         written: Written,
         may_be_compacted: bool,
-    ) -> Result<bool, Error> {
+    ) -> Result<Option<Presence>, Error> {
         if self.list_offset(index, OffsetSpec::Latest).await? <= written.offset {
-            return Ok(true);
+            return Ok(Some(Presence::Lost));
         }
         match self.fetch(index, written.offset).await {
-            Ok(Some(it)) => {
-                Ok(Written::new(it.offset, it.timestamp, it.value.as_deref()) != written)
+            Ok(Some(it))
+                if Written::new(it.offset, it.timestamp, it.value.as_deref()) == written =>
+            {
+                Ok(Some(Presence::Kept))
             }
-            Ok(None) if may_be_compacted => Ok(false),
-            Ok(None) => Ok(self.list_offset(index, OffsetSpec::Earliest).await? <= written.offset),
-            Err(Error::Client(error)) if is_denied(&error) => Ok(false),
+            Ok(Some(_)) => Ok(Some(Presence::Lost)),
+            Ok(None) if may_be_compacted => Ok(None),
+            Ok(None) => {
+                let start = self.list_offset(index, OffsetSpec::Earliest).await?;
+                Ok((start <= written.offset).then_some(Presence::Lost))
+            }
+            Err(Error::Client(error)) if is_denied(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
