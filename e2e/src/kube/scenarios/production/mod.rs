@@ -192,6 +192,10 @@ impl Production<'_> {
     fn cut_power(&mut self) -> Result<()> {
         for cluster in [PRIMARY, STANDBY] {
             self.alerts.expect(&["KlammBrokerMissing"], cluster);
+            // These wait about as long, so the node may be back before they fire.
+            self.alerts.allow("KlammVoterBehind", cluster);
+            let resource = format!("Cluster {}/{cluster}", self.ctx.namespace());
+            self.alerts.allow("KlammClusterNotReady", &resource);
         }
         self.ctx.env().run_testbed(&["node", "2", "cut"])?;
         let result =
