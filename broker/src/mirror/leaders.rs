@@ -175,7 +175,7 @@ impl MirrorLeaders {
             }
             let link = state.image.topic_by_id(id.topic).and_then(|topic| topic.active_link());
             let diverged_at = link.and_then(|link| link.history.diverged_at.get(&id.index));
-            let search = diverged_at.map(|offset| partition.search_size(*offset));
+            let search = diverged_at.and_then(|offset| partition.search_size(*offset));
             partition.is_watermark_current().then_some((progress, search))
         };
         topics.flat_map(|topic| self.led_partitions(topic)).filter_map(describe).collect()

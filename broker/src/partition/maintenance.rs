@@ -32,7 +32,7 @@ impl Partition {
     }
 
     /// Returns a job that measures the bytes on local disk from an offset on.
-    pub(crate) fn search_size(&self, from: Offset) -> SizeSearch {
+    pub(crate) fn search_size(&self, from: Offset) -> Option<SizeSearch> {
         self.log.search_size(from)
     }
 

@@ -18,6 +18,7 @@ fn idle_partition_has_no_files() {
     let fixture = LogFixture::new(small_config());
     let log = fixture.dir.create(&partition(), crate::harness::TOPIC_ID, fixture.config.clone());
     assert_eq!(log.open_files(), 0);
+    assert!(log.search_size(3).is_none());
     assert!(!fixture.disk.exists(&fixture.partition_dir()));
 }
 
@@ -27,8 +28,8 @@ fn the_size_from_an_offset_on_is_not_an_average() {
     for len in [[100; 500].as_slice(), &[50_000; 2]].concat() {
         fixture.append(&LogFixture::batch(&[&"x".repeat(len)], NOW_MS));
     }
-    assert_eq!(fixture.log.search_size(0).run(), fixture.log.size_bytes());
-    assert!((100_000..105_000).contains(&fixture.log.search_size(500).run()));
+    assert_eq!(fixture.log.search_size(0).unwrap().run(), fixture.log.size_bytes());
+    assert!((100_000..105_000).contains(&fixture.log.search_size(500).unwrap().run()));
 }
 
 #[test]

@@ -103,17 +103,17 @@ impl PartitionLog {
         }
     }
 
-    /// Returns a job that measures the local records from an offset on.
-    pub fn search_size(&self, from: Offset) -> SizeSearch {
+    /// Returns a job that measures the local records from an offset on, or `None` if there is no segment.
+    pub fn search_size(&self, from: Offset) -> Option<SizeSearch> {
         let first = self.segment_index_of(from);
-        let segment = &self.segments[first];
-        SizeSearch {
+        let segment = self.segments.get(first)?;
+        Some(SizeSearch {
             disk: self.disk.clone(),
             segment_bytes: self.segments.range(first..).map(|it| it.size).sum(),
             index_path: name::file(&self.dir, segment.base, name::INDEX),
             index: segment.offset_index.view(true),
             relative: from - segment.base,
-        }
+        })
     }
 
     /// Returns a job that lists the aborted transactions overlapping `from..to`, or `None` if there
