@@ -96,7 +96,7 @@ impl Controller<'_> {
             &mut wanted,
             &mut decision.reply,
         );
-        wanted.extend(self.denials_of_replaced_copies(mirror));
+        wanted.extend(self.guards_of_replaced_copies(mirror, sync.allows_by_default));
         let mut local: Vec<Acl> =
             self.image.security().acls.iter().map(|acl| Acl::clone(acl)).collect();
         let in_effect = names.expand(&local);
@@ -179,8 +179,8 @@ impl Controller<'_> {
         topics.map(|topic| topic.visible_name()).collect()
     }
 
-    /// Returns the denials of deleted copies whose name a local topic has taken. They stay until the purge.
-    fn denials_of_replaced_copies(&self, mirror: &Mirror) -> Vec<Acl> {
+    /// Returns the ACLs that close deleted copies whose name a local topic has taken. They stay until the purge.
+    fn guards_of_replaced_copies(&self, mirror: &Mirror, allows_by_default: bool) -> Vec<Acl> {
         let replaced: BTreeSet<&str> = self
             .image
             .topics()
@@ -188,11 +188,17 @@ impl Controller<'_> {
             .map(|topic| topic.visible_name())
             .filter(|name| self.image.topic(name).is_some_and(|topic| topic.link.is_none()))
             .collect();
-        let denials = mirror.copied_acls.iter().filter(|acl| {
-            acl.permission == Permission::Deny
-                && topic_of(acl).is_some_and(|name| replaced.contains(name))
-        });
-        denials.map(|acl| Acl::clone(acl)).collect()
+        let mut guards = Vec::new();
+        for name in replaced {
+            let is_copied = |acl: &&Acl| mirror.copied_acls.contains(*acl);
+            let is_denial = |acl: &&Acl| acl.permission == Permission::Deny;
+            let mut acls = self.local_acls(name);
+            let would_be_open =
+                allows_by_default && acls.iter().all(is_copied) && !acls.iter().any(is_denial);
+            acls.retain(|acl| is_copied(acl) && (would_be_open || is_denial(acl)));
+            guards.extend(acls.into_iter().cloned());
+        }
+        guards
     }
 
     /// Gives nobody new access to a copy whose topic the source no longer has. The name may belong to others there.

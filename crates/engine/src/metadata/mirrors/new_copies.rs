@@ -44,16 +44,26 @@ fn for_topic<'a>(acls: impl IntoIterator<Item = &'a Acl>, topic: &str) -> BTreeS
     acls.into_iter().filter(|acl| applies_to(acl, topic)).map(literal).collect()
 }
 
-fn readers(acls: &BTreeSet<Acl>) -> BTreeSet<&str> {
-    let grants = acls.iter().filter(|acl| {
-        acl.permission == Permission::Allow
-            && matches!(acl.operation, Operation::Read | Operation::All)
+/// Returns the principals that are allowed, or denied, to read.
+fn readers(acls: &BTreeSet<Acl>, permission: Permission) -> BTreeSet<&str> {
+    let matching = acls.iter().filter(|acl| {
+        acl.permission == permission && matches!(acl.operation, Operation::Read | Operation::All)
     });
-    grants.map(|acl| acl.principal.as_str()).collect()
+    matching.map(|acl| acl.principal.as_str()).collect()
+}
+
+/// Returns a principal that the `current` ACLs let read, and the `former` ones do not.
+fn new_reader<'a>(current: &'a BTreeSet<Acl>, former: &'a BTreeSet<Acl>) -> Option<&'a str> {
+    let may_read = |acls: &BTreeSet<Acl>, principal: &str| {
+        let has = |permission| !readers(acls, permission).is_disjoint(&[principal, ANYONE].into());
+        has(Permission::Allow) && !has(Permission::Deny)
+    };
+    let candidates = &readers(current, Permission::Allow) | &readers(former, Permission::Deny);
+    candidates.into_iter().find(|it| may_read(current, it) && !may_read(former, it))
 }
 
 impl Controller<'_> {
-    fn local_acls<'a>(&'a self, topic: &'a str) -> Vec<&'a Acl> {
+    pub(super) fn local_acls<'a>(&'a self, topic: &'a str) -> Vec<&'a Acl> {
         let acls = self.image.security().acls.for_resource(ResourceType::Topic, topic);
         acls.flat_map(|by_principal| by_principal.values().flatten()).map(|acl| &**acl).collect()
     }
@@ -75,7 +85,7 @@ impl Controller<'_> {
         }
         let local = for_topic(self.local_acls(&source.name), &source.name);
         let is_open_to_all = security.allow_by_default && local.is_empty();
-        if !is_open_to_all && readers(&local).is_empty() {
+        if !is_open_to_all && readers(&local, Permission::Allow).is_empty() {
             return Ok(Vec::new());
         }
         let original = match acls {
@@ -122,8 +132,9 @@ impl Controller<'_> {
         let name = &source.name;
         let deletion = self.image.topic_by_id(link.source_id).and_then(|topic| topic.deletion());
         let was_purged = self.image.deleted_topics().any(|id| id == link.source_id);
-        let mut former = match acls {
-            SourceAcls::Read(acls) if mirror.spec.acls || was_purged || deletion.is_some() => {
+        let is_reversal = mirror.spec.acls && mirror.spec.adopt_existing;
+        let in_source = match acls {
+            SourceAcls::Read(acls) if is_reversal || was_purged || deletion.is_some() => {
                 for_topic(acls.iter(), name)
             }
             SourceAcls::Unread(_) if was_purged => BTreeSet::new(),
@@ -131,19 +142,21 @@ impl Controller<'_> {
             _ => return Ok(()),
         };
         let at_deletion = deletion.into_iter().flat_map(|deletion| &deletion.acls);
-        former.extend(at_deletion.map(|acl| Acl::clone(acl)));
-        let former = readers(&former);
+        let former = at_deletion.map(|acl| Acl::clone(acl)).chain(in_source.clone()).collect();
         // A wildcard is not granted with a name in mind.
-        let by_name = self.local_acls(name).into_iter().filter(|acl| acl.resource_name != "*");
-        let current = for_topic(by_name, name);
-        let heirs = &readers(&current) - &former;
-        match (heirs.first().filter(|_| !former.contains(ANYONE)), acls) {
+        let is_by_name =
+            |acl: &&Acl| acl.resource_name != "*" || acl.permission == Permission::Deny;
+        let mut current = for_topic(self.local_acls(name).into_iter().filter(is_by_name), name);
+        if mirror.spec.acls {
+            current.extend(in_source.into_iter().filter(|acl| acl.permission == Permission::Deny));
+        }
+        match (new_reader(&current, &former), acls) {
             (None, _) => Ok(()),
             (Some(heir), SourceAcls::Unread(cause)) => Err(format!(
-                "it was deleted here, and waits for the source's ACLs to show that {heir} may read it: {cause}"
+                "it was deleted here, and waits for the source's ACLs to show that {heir} may read it: {cause}; hint: the mirror needs Describe on that cluster"
             )),
             (Some(heir), _) => Err(format!(
-                "{heir} may read this name here, but not the topic that was copied; hint: delete the topic in the source, exclude it, or remove that ACL"
+                "{heir} may read this name here, but not the topic that was copied; hint: let that user read it in the source, remove that ACL here, or exclude the topic"
             )),
         }
     }

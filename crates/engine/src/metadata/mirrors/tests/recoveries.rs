@@ -166,6 +166,17 @@ fn a_deleted_copy_keeps_its_denials() {
 }
 
 #[test]
+fn a_replaced_copy_keeps_its_last_acl_if_it_would_be_open_without_it() {
+    let mut cluster = Cluster::mirroring();
+    let grant = [acl("owner", Permission::Allow)];
+    cluster.sync_acls(Some(1), &grant, true);
+    cluster.hide_copy();
+    cluster.create("t", 1, 1);
+    assert_eq!(cluster.sync_acls(None, &[], true), grant);
+    assert_eq!(cluster.sync_acls(None, &[], false), []);
+}
+
+#[test]
 fn a_new_copy_that_a_local_acl_opens_gets_its_denials_first() {
     for is_prepared in [false, true] {
         let mut cluster = Cluster::with_brokers(3);
@@ -211,7 +222,8 @@ fn a_reversed_mirror_does_not_return_a_topic_to_whoever_has_its_name_now() {
         };
         let heir = acl("heir", Permission::Allow);
         cluster.run(|it| it.create_acls(vec![Some(heir.clone())]));
-        for acls in [SourceAcls::Read([].into()), SourceAcls::Unread("denied".to_owned())] {
+        let denied = SourceAcls::Read([heir.clone(), acl("heir", Permission::Deny)].into());
+        for acls in [denied, SourceAcls::Read([].into()), SourceAcls::Unread("denied".to_owned())] {
             assert_eq!(
                 cluster.sync_with(returning.clone(), acls),
                 [ProblemReason::TopicNotMirrored]
