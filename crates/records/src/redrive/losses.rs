@@ -71,12 +71,12 @@ impl<'a> LossCheck<'a> {
     }
 
     /// Makes the letters that are to be sent again pending. That includes the other letters of their
-    /// records, for which they would otherwise count as duplicates. So they do in `successor`, the
-    /// progress under the topics' new names.
+    /// records, for which they would otherwise count as duplicates. So they do in `others`, the
+    /// progress under the topics' other names.
     pub(super) async fn make_pending(
         &self,
         progress: &mut Progress,
-        mut successor: Option<&mut Progress>,
+        others: &mut [&mut Progress],
         source: &Source,
         bounds: &Bounds,
     ) -> Result<(), Error> {
@@ -104,11 +104,11 @@ impl<'a> LossCheck<'a> {
             let Some(destination) = origin(letter).and_then(|it| lost.get(&it)) else { return };
             let offsets = letter.offset..letter.offset + 1;
             progress.unmark(letter.partition, offsets.clone(), destination);
-            if let Some(successor) = &mut successor
-                && let LetterState::Sent(topic) = successor.state(letter.partition, letter.offset)
-            {
-                let topic = topic.to_owned();
-                successor.unmark(letter.partition, offsets, &topic);
+            for other in &mut *others {
+                if let LetterState::Sent(topic) = other.state(letter.partition, letter.offset) {
+                    let topic = topic.to_owned();
+                    other.unmark(letter.partition, offsets.clone(), &topic);
+                }
             }
         })
         .await

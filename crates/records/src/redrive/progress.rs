@@ -244,6 +244,10 @@ impl Progress {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
     pub(super) fn first_pending(&self, partition: i32) -> i64 {
         self.partitions.get(&partition).map_or(0, |it| it.first_pending)
     }

@@ -83,9 +83,11 @@ impl Receipt {
         let is_kept = if topic_id == self.topic_id {
             is_intact || lineage.loss_mark == self.loss_mark
         } else {
-            // A mirror copies the progress only after the records that were written before it.
-            let was_copied = offset.is_none_or(|offset| lineage.is_copy(index, offset));
-            lineage.source_id == self.topic_id && was_copied && is_intact
+            let copied_end = lineage.copied_ends.get(index as usize).filter(|it| **it < i64::MAX);
+            // A loss after the promotion lowers that end. Without one, the records are there, because
+            // a mirror copies the progress only after what was written before it.
+            lineage.source_id == self.topic_id
+                && offset.zip(copied_end).map_or(is_intact, |(offset, end)| offset < *end)
         };
         if is_kept { Presence::Kept } else { Presence::Doubtful }
     }
@@ -250,12 +252,12 @@ mod tests {
             (1, 0, 4, 7, [Doubtful, Doubtful]),
             (1, 0, 4, 2_000_000_000, [Kept, Doubtful]),
             (2, 1, 0, i64::MAX, [Kept, Kept]),
-            (2, 1, 3, 7, [Doubtful, Doubtful]),
+            (2, 1, 3, 7, [Kept, Doubtful]),
             (2, 0, 0, i64::MAX, [Doubtful, Doubtful]),
         ] {
             let lineage = Lineage {
                 source_id: Uuid([source; 16]),
-                copied_ends: vec![i64::MAX; 2],
+                copied_ends: vec![1_500_000_000; 2],
                 loss_mark,
                 lost_from: vec![lost_from; 2],
                 ..Lineage::default()

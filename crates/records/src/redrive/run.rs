@@ -163,14 +163,14 @@ impl Redrive<'_> {
         self.count_deleted(bounds);
         if self.summary.deleted == 0
             && bounds.iter().all(|(partition, log)| self.pending(partition, log).is_empty())
-            && !self.check_losses(bounds).await?
+            && self.check_losses(bounds).await?.is_empty()
         {
             return Ok(());
         }
         if !self.options.dry_run {
             self.lock().await?;
         }
-        self.check_losses(bounds).await?;
+        let settled = self.check_losses(bounds).await?;
         self.count_deleted(bounds);
         // The run that had the lock may have got beyond `bounds`.
         let partitions = bounds.keys().cloned().collect();
@@ -185,7 +185,7 @@ impl Redrive<'_> {
             self.progress.set_topic_id(partition.partition, topic_id);
             self.recall_sent(partition, log).await?;
         }
-        self.store_former(bounds).await?;
+        self.store_all(bounds, &settled).await?;
         if self.is_done() {
             return Ok(());
         }
@@ -202,7 +202,7 @@ impl Redrive<'_> {
         self.progress.reload(&self.admin, letters).await?;
         for former in &mut self.former {
             former.reload(&self.admin, letters).await?;
-            if self.options.on_loss != OnLoss::Report && !former.receipts().is_empty() {
+            if self.options.on_loss != OnLoss::Report && !former.is_empty() {
                 self.former_locks.insert(former.group.clone(), former.lock(&self.admin).await?);
                 former.reload(&self.admin, letters).await?;
             }
@@ -210,20 +210,23 @@ impl Redrive<'_> {
         Ok(())
     }
 
-    /// Stores the current progress first, so that a receipt stays until its letters are pending in both.
-    async fn store_former(&mut self, bounds: &Bounds) -> Result<(), Error> {
-        if self.former_locks.is_empty() {
+    /// Stores the `settled` groups last, so that a receipt stays until its letters are pending under all names.
+    async fn store_all(
+        &mut self,
+        bounds: &Bounds,
+        settled: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let Some(lock) = self.lock.as_ref().filter(|_| !self.former_locks.is_empty()) else {
             return Ok(());
-        }
-        for (partition, log) in bounds {
-            self.make_room(partition).await?;
-            self.store(partition, log.start).await?;
-        }
-        for former in &mut self.former {
-            let Some(lock) = self.former_locks.get(&former.group) else { continue };
+        };
+        let former = self.former.iter_mut();
+        let former = former.filter_map(|it| Some((self.former_locks.get(&it.group)?, it)));
+        let mut all: Vec<_> = former.chain([(lock, &mut self.progress)]).collect();
+        all.sort_by_key(|(_, progress)| settled.contains(&progress.group));
+        for (lock, progress) in all {
             for partition in bounds.keys() {
-                former.make_room(&self.admin, partition).await?;
-                former.store(lock, partition, 0).await?;
+                progress.make_room(&self.admin, partition).await?;
+                progress.store(lock, partition, 0).await?;
             }
         }
         Ok(())
@@ -236,21 +239,23 @@ impl Redrive<'_> {
             .sum();
     }
 
-    /// Looks for the records of earlier runs, and returns whether that has changed the progress.
-    async fn check_losses(&mut self, bounds: &Bounds) -> Result<bool, Error> {
+    /// Looks for the records of earlier runs. Returns the groups whose receipts have changed, and must be stored.
+    async fn check_losses(&mut self, bounds: &Bounds) -> Result<BTreeSet<String>, Error> {
         self.summary.lost.clear();
         self.summary.unchecked.clear();
-        let mut check = LossCheck::new(&self.admin, self.options);
-        let mut has_changed = Box::pin(check.run(&mut self.progress, self.summary)).await;
-        Box::pin(check.make_pending(&mut self.progress, None, &self.source, bounds)).await?;
-        for former in &mut self.former {
+        let mut changed = BTreeSet::new();
+        let mut all: Vec<_> = [&mut self.progress].into_iter().chain(&mut self.former).collect();
+        for index in 0..all.len() {
+            let progress = all.remove(index);
+            let is_stored = index == 0 || self.options.on_loss != OnLoss::Report;
             let mut check = LossCheck::new(&self.admin, self.options);
-            has_changed |= Box::pin(check.run(former, self.summary)).await
-                && self.options.on_loss != OnLoss::Report;
-            let successor = Some(&mut self.progress);
-            Box::pin(check.make_pending(former, successor, &self.source, bounds)).await?;
+            if Box::pin(check.run(progress, self.summary)).await && is_stored {
+                changed.insert(progress.group.clone());
+            }
+            Box::pin(check.make_pending(progress, &mut all, &self.source, bounds)).await?;
+            all.insert(index, progress);
         }
-        Ok(has_changed)
+        Ok(changed)
     }
 
     fn pending(&self, partition: &TopicPartition, log: &Range<i64>) -> Range<i64> {
