@@ -91,7 +91,7 @@ impl ActiveController {
     ) -> Arc<Self> {
         let metadata_budget = MetadataBudget::new(&*node.world.disk);
         let (queue, control) = EventQueue::new(quorum, node.states(), metadata_budget);
-        spawn_local(queue.run());
+        node.lifecycle.essential.spawn(queue.run());
         Arc::new(Self {
             node,
             control,
@@ -116,7 +116,11 @@ impl ActiveController {
         longest_session: impl Fn() -> Duration + 'static,
         local: impl LocalSizes + LocalLogs + LocalShards + LocalLeaders + Clone + 'static,
     ) {
-        spawn_local(sessions::run_session_expiry(Arc::clone(self), longest_session, local.clone()));
+        self.node.lifecycle.essential.spawn(sessions::run_session_expiry(
+            Arc::clone(self),
+            longest_session,
+            local.clone(),
+        ));
         spawn_local(deleted_topics::run_expiry(Arc::clone(self)));
         spawn_local(leases::run_lease_expiry(Arc::clone(self)));
         spawn_local(min_isr::apply_min_isr_on_election(Arc::clone(self)));

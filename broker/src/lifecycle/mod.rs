@@ -1,11 +1,13 @@
 //! The phase of the broker process and its shutdown signals.
 
+mod essential;
 mod not_ready;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use world::watch;
 
+use essential::EssentialTasks;
 pub(crate) use not_ready::NotReadyReason;
 
 /// The phase of the broker process.
@@ -32,6 +34,7 @@ pub(crate) struct Lifecycle {
     stopping: watch::Sender<bool>,
     killed: watch::Sender<bool>,
     pub(crate) not_ready: NotReadyReason,
+    pub(crate) essential: EssentialTasks,
 }
 
 impl Lifecycle {
@@ -41,6 +44,7 @@ impl Lifecycle {
             stopping: watch::channel(false).0,
             killed: watch::channel(false).0,
             not_ready: NotReadyReason::default(),
+            essential: EssentialTasks::new(),
         }
     }
 

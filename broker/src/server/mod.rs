@@ -138,9 +138,10 @@ impl Broker {
     }
 }
 
-/// Completes with the reason when the disk fails, for either the logs or the metadata.
+/// Completes with the reason when the disk fails, for either the logs or the metadata, or an essential task panics.
 fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
     let (leaderships, failure) = (logs.node.leaderships(), logs.disk_failure.clone());
+    let essential = logs.node.lifecycle.essential.clone();
     let logs = Arc::downgrade(logs);
     async move {
         tokio::select! {
@@ -151,6 +152,9 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
                     logs.mark_unclean_if_disk_failed();
                 }
                 format!("this broker's disk has failed: {reason}")
+            }
+            () = essential.panicked() => {
+                "an essential task has panicked; hint: restart the broker, and report the panic in its log as a bug".to_owned()
             }
         }
     }
@@ -227,7 +231,7 @@ impl RunningBroker {
         self.logs.storage.used()
     }
 
-    /// Completes with the reason when the disk has failed and the broker must exit.
+    /// Completes with the reason when the disk or an essential task has failed, and the broker must exit.
     pub fn failed(&self) -> impl Future<Output = String> + use<> {
         failed(&self.logs)
     }

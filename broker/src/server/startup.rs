@@ -131,7 +131,7 @@ pub(super) async fn start_broker(
         previous_epoch: previous.epoch,
     };
     for (name, listener) in listeners {
-        spawn_local(accept_on(Arc::clone(&server), name.into(), listener));
+        node.lifecycle.essential.spawn(accept_on(Arc::clone(&server), name.into(), listener));
     }
     tokio::select! {
         biased;
@@ -324,10 +324,10 @@ async fn join_cluster(
         .map_err(StartError::BrokerEpoch)?;
     logs.log_dir.record_boot_id();
     logs.log_dir.clear_damage_markers();
-    spawn_local(journal::start(Arc::clone(logs)).await);
+    node.lifecycle.essential.spawn(journal::start(Arc::clone(logs)).await);
     spawn_local(run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints)));
     broker_lifecycle.set_ready_to_unfence();
-    spawn_local(run_heartbeats(
+    node.lifecycle.essential.spawn(run_heartbeats(
         Arc::clone(broker_lifecycle),
         channel,
         registration,

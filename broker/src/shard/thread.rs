@@ -42,7 +42,9 @@ pub(crate) fn start_shards(
         let (builder, connections) = (builder.clone(), Arc::clone(connections));
         let main: ShardMain = Box::new(move || {
             let loading = (state_rx, loaded_tx);
-            Box::pin(run_shard(index, builder, connections, inbox, loading, checkpoints_tx))
+            let essential = builder.logs.node.lifecycle.essential.clone();
+            let shard = run_shard(index, builder, connections, inbox, loading, checkpoints_tx);
+            Box::pin(essential.run(Box::pin(shard)))
         });
         mains.push(main);
         checkpoints.push(checkpoints_rx);
@@ -131,16 +133,17 @@ async fn shard_main(
 async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state: Arc<State>) {
     let replicas = &shard.replicas;
     replicas.load(&state).await;
-    spawn_local(Rc::clone(replicas).run_writer());
-    spawn_local(Rc::clone(replicas).run_periodic_flush());
-    spawn_local(Rc::clone(replicas).run_journal_syncs());
+    let essential = &replicas.node.lifecycle.essential;
+    essential.spawn(Rc::clone(replicas).run_writer());
+    essential.spawn(Rc::clone(replicas).run_periodic_flush());
+    essential.spawn(Rc::clone(replicas).run_journal_syncs());
     spawn_local(Rc::clone(replicas).run_writeback());
-    spawn_local(Rc::clone(replicas).run_housekeeping());
+    essential.spawn(Rc::clone(replicas).run_housekeeping());
     spawn_local(Rc::clone(replicas).checkpoint_by_bytes());
     spawn_local(Rc::clone(replicas).expire_read_caches());
     spawn_local(Rc::clone(replicas).run_log_cleaner());
     spawn_local(Rc::clone(replicas).verify_logs());
-    spawn_local(replication::run_isr_updates(
+    essential.spawn(replication::run_isr_updates(
         Rc::clone(replicas),
         ControllerChannel::new(controller),
     ));
@@ -151,7 +154,7 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     spawn_local(tier::run_remote_tasks(Rc::clone(&shard.remote_log)));
     spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
     spawn_local(share::load_unattended(Rc::clone(&shard.share)));
-    spawn_local(Rc::clone(replicas).apply_metadata(state));
+    essential.spawn(Rc::clone(replicas).apply_metadata(state));
     shard.mirrors.start();
     if replicas.index == replicas.router.len() - 1 {
         // On the control thread, TLS handshakes with the sources would delay heartbeats.

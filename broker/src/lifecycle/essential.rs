@@ -1,0 +1,58 @@
+//! The tasks without which a broker cannot serve. If one panics, the broker exits, so that other
+//! brokers take over its partitions. Any other panic ends only its task, such as one connection.
+
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use world::clock::LocalFuture;
+use world::tasks::spawn_local;
+use world::watch;
+
+use crate::net::until_true;
+
+/// Notices the panics of essential tasks.
+#[derive(Clone)]
+pub(crate) struct EssentialTasks {
+    has_panicked: Arc<watch::Sender<bool>>,
+}
+
+impl EssentialTasks {
+    pub(super) fn new() -> Self {
+        Self { has_panicked: Arc::new(watch::channel(false).0) }
+    }
+
+    /// Spawns a task on the calling thread.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        spawn_local(self.clone().run(Box::pin(task)));
+    }
+
+    /// Runs a task. Its panic is passed on.
+    pub(crate) async fn run(self, task: LocalFuture<()>) {
+        if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+            self.has_panicked.send(true);
+            resume_unwind(panic);
+        }
+    }
+
+    /// Completes when a task has panicked.
+    pub(crate) async fn panicked(&self) {
+        until_true(&mut self.has_panicked.subscribe()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_is_noticed_and_a_normal_end_is_not() {
+        let tasks = EssentialTasks::new();
+        for panics in [false, true] {
+            let task = tasks.clone().run(Box::pin(async move { assert!(!panics) }));
+            let result = AssertUnwindSafe(task).catch_unwind().now_or_never().unwrap();
+            assert_eq!(result.is_err(), panics);
+            assert_eq!(tasks.panicked().now_or_never().is_some(), panics);
+        }
+    }
+}
