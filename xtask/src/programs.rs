@@ -21,16 +21,19 @@ impl ProgramArgs {
     }
 }
 
-/// Runs a subcommand of `bench` that starts its own brokers.
+/// Runs a subcommand of `bench` that starts its own brokers, from a release build or `KLAMM_BIN`.
 pub(crate) fn run_benchmark(root: &Path, name: &str, args: &ProgramArgs) -> Result<()> {
-    crate::suite::command(root, "cargo", &["build", "--release", "-p", "klamm", "-p", "bench"])?;
+    let given = std::env::var_os("KLAMM_BIN").map(PathBuf::from);
+    let mut build = vec!["build", "--release", "--package=bench"];
+    build.extend(given.is_none().then_some("--package=klamm"));
+    crate::suite::command(root, "cargo", &build)?;
     let programs = target_dir(root).join("release");
-    let path_of = |name: &str| programs.join(name).to_str().map(str::to_owned);
-    let bench = path_of("bench").context("the target directory's path is not UTF-8")?;
-    let klamm = path_of("klamm").context("the target directory's path is not UTF-8")?;
-    let mut arguments = vec![name, "--klamm", &klamm];
+    let bench = programs.join("bench");
+    let klamm = given.unwrap_or_else(|| programs.join("klamm"));
+    let bench = bench.to_str().context("the target directory's path is not UTF-8")?;
+    let mut arguments = vec![name, "--klamm", klamm.to_str().context("the path is not UTF-8")?];
     arguments.extend(args.arguments.iter().map(String::as_str));
-    crate::suite::command(root, &bench, &arguments)
+    crate::suite::command(root, bench, &arguments)
 }
 
 /// Runs a program of `e2e` against a release build of Klamm, or the one that `KLAMM_BIN` names.
