@@ -9,8 +9,6 @@ use world::clock::LocalFuture;
 use world::tasks::spawn_local;
 use world::watch;
 
-use crate::net::until_true;
-
 /// Notices the panics of essential tasks.
 #[derive(Clone)]
 pub(crate) struct EssentialTasks {
@@ -37,7 +35,10 @@ impl EssentialTasks {
 
     /// Completes when a task has panicked.
     pub(crate) async fn panicked(&self) {
-        until_true(&mut self.has_panicked.subscribe()).await;
+        let mut has_panicked = self.has_panicked.subscribe();
+        while !*has_panicked.borrow_and_update() {
+            has_panicked.changed().await.expect("this struct holds the sender");
+        }
     }
 }
 
