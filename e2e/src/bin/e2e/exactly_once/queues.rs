@@ -71,8 +71,8 @@ impl Report {
 #[derive(Clone, Default)]
 struct Job {
     runs: u32,
-    /// The start of the latest poll that returned the job.
-    polled_at: u64,
+    /// The earliest time at which its last delivery can have reached a worker.
+    delivered_at: u64,
     confirmed_at: Option<u64>,
     is_dead_letter: bool,
 }
@@ -96,7 +96,7 @@ impl Ledger {
                     );
                 } else {
                     self.processed += usize::from(job.runs == 0);
-                    (job.runs, job.polled_at) = (job.runs + 1, job.polled_at.max(nanos));
+                    (job.runs, job.delivered_at) = (job.runs + 1, job.delivered_at.max(nanos));
                 }
             }
         }
@@ -127,11 +127,9 @@ impl Ledger {
     fn check(&self) -> Result<()> {
         for (id, job) in self.jobs.iter().enumerate() {
             ensure!(job.runs > 0 || job.is_dead_letter, "job {id} was lost");
-            let is_final = |at| job.polled_at < at && !job.is_dead_letter;
-            ensure!(
-                job.confirmed_at.is_none_or(is_final),
-                "job {id} returned after a confirmed accept"
-            );
+            let Some(confirmed_at) = job.confirmed_at else { continue };
+            ensure!(!job.is_dead_letter, "job {id} is a dead letter despite a confirmed accept");
+            ensure!(job.delivered_at < confirmed_at, "job {id} returned after a confirmed accept");
         }
         let count = |test: fn(&&Job) -> bool| self.jobs.iter().filter(test).count();
         println!(
