@@ -116,7 +116,8 @@ impl ActiveController {
         longest_session: impl Fn() -> Duration + 'static,
         local: impl LocalSizes + LocalLogs + LocalShards + LocalLeaders + Clone + 'static,
     ) {
-        self.node.lifecycle.essential.spawn(sessions::run_session_expiry(
+        let essential = &self.node.lifecycle.essential;
+        essential.spawn(sessions::run_session_expiry(
             Arc::clone(self),
             longest_session,
             local.clone(),
@@ -125,8 +126,8 @@ impl ActiveController {
         spawn_local(leases::run_lease_expiry(Arc::clone(self)));
         spawn_local(min_isr::apply_min_isr_on_election(Arc::clone(self)));
         spawn_local(reassignments::run_reassignments(Arc::clone(self), local.clone()));
-        spawn_local(handovers::run(Arc::clone(self), local.clone()));
-        spawn_local(unclean_recovery::run(Arc::clone(self), local.clone()));
+        essential.spawn(handovers::run(Arc::clone(self), local.clone()));
+        essential.spawn(unclean_recovery::run(Arc::clone(self), local.clone()));
         spawn_local(balance::run_balancer(Arc::clone(self), local));
         spawn_local(balance::run_leader_racks(Arc::clone(self)));
         spawn_local(balance::run_preferred_leader_election(Arc::clone(self)));

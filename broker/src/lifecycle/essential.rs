@@ -1,13 +1,16 @@
 //! The tasks without which a broker cannot serve. If one panics, the broker exits, so that other
 //! brokers take over its partitions. Any other panic ends only its task, such as one connection.
+//! That includes the coordinators, or the state of one group could end every broker that loads it.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
 use world::clock::LocalFuture;
-use world::tasks::spawn_local;
+use world::tasks::{TaskHandle, spawn_local};
 use world::watch;
+
+pub(crate) const PANIC_MESSAGE: &str = "an essential task has panicked; hint: restart the broker, and report the panic in its log as a bug";
 
 /// Notices the panics of essential tasks.
 #[derive(Clone)]
@@ -16,13 +19,13 @@ pub(crate) struct EssentialTasks {
 }
 
 impl EssentialTasks {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { has_panicked: Arc::new(watch::channel(false).0) }
     }
 
     /// Spawns a task on the calling thread.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        spawn_local(self.clone().run(Box::pin(task)));
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) -> TaskHandle {
+        spawn_local(self.clone().run(Box::pin(task)))
     }
 
     /// Runs a task. Its panic is passed on.
@@ -31,6 +34,10 @@ impl EssentialTasks {
             self.has_panicked.send(true);
             resume_unwind(panic);
         }
+    }
+
+    pub(crate) fn has_panicked(&self) -> bool {
+        *self.has_panicked.borrow()
     }
 
     /// Completes when a task has panicked.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use world::watch;
 
-use essential::EssentialTasks;
+pub(crate) use essential::{EssentialTasks, PANIC_MESSAGE};
 pub(crate) use not_ready::NotReadyReason;
 
 /// The phase of the broker process.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use engine::Offset;
 use storage::{FlushError, FlushJob, FlushReceipt};
 use tokio::sync::Notify;
-use world::tasks::{PeriodicYield, Pool, blocking, spawn_local};
+use world::tasks::{PeriodicYield, Pool, blocking};
 
 use super::{Partition, PartitionRef};
 use crate::log_manager::LogManager;
@@ -137,9 +137,10 @@ pub(crate) fn resume_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job
 
 /// Runs a started flush in the background. On a full disk, it retries until there is space.
 fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJob) {
+    let essential = &logs.node.lifecycle.essential;
     let logs = Arc::clone(logs);
     let partition = Rc::clone(partition);
-    spawn_local(async move {
+    essential.spawn(async move {
         let mut warned = false;
         loop {
             let work = move || {

@@ -18,6 +18,11 @@ use world::{Disk, OpenMode, World};
 use super::format::StoreError;
 use super::log_store::LogStore;
 use super::proposal::{Entry, Proposal, Runtime, Types, Vote, log_id};
+use crate::lifecycle::EssentialTasks;
+
+fn open_store(world: World, dir: &Path) -> Result<LogStore, StoreError> {
+    LogStore::open(world, dir, EssentialTasks::new())
+}
 
 /// Runs `test` with its own directory.
 fn run(test: impl AsyncFnOnce(World, PathBuf)) {
@@ -50,7 +55,7 @@ async fn entries(store: &mut LogStore) -> Vec<Entry> {
 
 /// Returns a store with entries 0 and 1 from one sync, and 2 to 4 from another.
 async fn populated_store(world: &World, dir: &Path) -> LogStore {
-    let mut store = LogStore::open(world.clone(), dir).expect("opens");
+    let mut store = open_store(world.clone(), dir).expect("opens");
     assert!(store.is_empty());
     append(&mut store, [entry(1, 0), entry(1, 1)]).await;
     append(&mut store, [entry(1, 2), entry(1, 3), entry(2, 4)]).await;
@@ -71,7 +76,7 @@ fn vote_and_entries_survive_a_reopen() {
         let mut store = populated_store(&world, &dir).await;
         let vote = Vote::new_committed(7, 3);
         store.save_vote(&vote).await.expect("saves");
-        let mut store = LogStore::open(world, &dir).expect("opens");
+        let mut store = open_store(world, &dir).expect("opens");
         assert_eq!(store.read_vote().await.expect("reads"), Some(vote));
         assert_eq!(entries(&mut store).await, all_entries());
         let state = store.get_log_state().await.expect("reads");
@@ -87,10 +92,10 @@ fn truncation_is_durable_and_appends_continue_after_it() {
         append(&mut store, [entry(3, 3)]).await;
         let expected = [entry(1, 0), entry(1, 1), entry(1, 2), entry(3, 3)];
         assert_eq!(entries(&mut store).await, expected);
-        let mut store = LogStore::open(world.clone(), &dir).expect("opens");
+        let mut store = open_store(world.clone(), &dir).expect("opens");
         assert_eq!(entries(&mut store).await, expected);
         store.truncate_after(None).await.expect("cuts");
-        let mut store = LogStore::open(world, &dir).expect("opens");
+        let mut store = open_store(world, &dir).expect("opens");
         assert_eq!(entries(&mut store).await, []);
     });
 }
@@ -105,12 +110,12 @@ fn purge_keeps_the_later_entries() {
             assert_eq!(entries(&mut store).await, [entry(1, 3), entry(2, 4), entry(2, 5)]);
             let state = store.get_log_state().await.expect("reads");
             assert_eq!(state.last_purged_log_id, Some(log_id(1, 2)));
-            store = LogStore::open(world.clone(), &dir).expect("opens");
+            store = open_store(world.clone(), &dir).expect("opens");
         }
         // A snapshot may be ahead of the log. The next entry then follows the snapshot.
         store.purge(log_id(3, 40)).await.expect("purges");
         append(&mut store, [entry(3, 41)]).await;
-        let mut store = LogStore::open(world, &dir).expect("opens");
+        let mut store = open_store(world, &dir).expect("opens");
         assert_eq!(entries(&mut store).await, [entry(3, 41)]);
     });
 }
@@ -124,13 +129,13 @@ fn log_truncated_at_any_byte_keeps_its_valid_prefix() {
         let mut recovered = 5;
         for len in (41..original.len()).rev() {
             replace(&world.disk, &path, &original[..len]);
-            let error = LogStore::open(world.clone(), &dir).err();
+            let error = open_store(world.clone(), &dir).err();
             assert!(
                 matches!(error, Some(StoreError::Truncated { .. })),
                 "it was synced: {error:?}"
             );
             replace(&world.disk, &dir.join("quorum.synced"), &[]);
-            let mut store = LogStore::open(world.clone(), &dir).expect("opens");
+            let mut store = open_store(world.clone(), &dir).expect("opens");
             let remaining = entries(&mut store).await;
             assert_eq!(remaining, all_entries()[..remaining.len()], "truncated to {len}");
             assert!(
@@ -141,7 +146,7 @@ fn log_truncated_at_any_byte_keeps_its_valid_prefix() {
             // An entry appended after the truncation survives a reopen.
             let next = entry(9, remaining.len() as u64);
             append(&mut store, [next.clone()]).await;
-            let mut store = LogStore::open(world.clone(), &dir).expect("opens");
+            let mut store = open_store(world.clone(), &dir).expect("opens");
             assert_eq!(entries(&mut store).await.last(), Some(&next));
         }
         assert_eq!(recovered, 0);
@@ -154,14 +159,14 @@ fn corrupt_entry_is_truncated_in_the_last_write_and_rejected_before_it() {
         drop(populated_store(&world, &dir).await);
         let path = dir.join("quorum.log");
         let original = world.disk.read(&path).expect("reads");
-        let mut store = LogStore::open(world.clone(), &dir).expect("opens");
+        let mut store = open_store(world.clone(), &dir).expect("opens");
         store.truncate_after(Some(log_id(1, 1))).await.expect("cuts");
         let first_write = world.disk.read(&path).expect("reads").len();
         for at in 12..original.len() {
             let mut bytes = original.clone();
             bytes[at] ^= 0x10;
             replace(&world.disk, &path, &bytes);
-            match LogStore::open(world.clone(), &dir) {
+            match open_store(world.clone(), &dir) {
                 // A power loss can tear only the second write, which is truncated from the invalid
                 // entry on.
                 Ok(mut store) => {
@@ -187,7 +192,7 @@ fn corrupt_entry_is_truncated_in_the_last_write_and_rejected_before_it() {
 #[test]
 fn torn_entry_is_truncated_even_if_later_entries_of_its_sync_survive() {
     run(async |world, dir| {
-        let mut store = LogStore::open(world.clone(), &dir).expect("opens");
+        let mut store = open_store(world.clone(), &dir).expect("opens");
         append(&mut store, [entry(1, 0)]).await;
         // These entries are synced together, so a power loss may tear the first one alone.
         for index in 1..3 {
@@ -201,7 +206,7 @@ fn torn_entry_is_truncated_even_if_later_entries_of_its_sync_survive() {
         let entry_bytes = (bytes.len() - 41) / 4;
         bytes[41 + entry_bytes + 30] ^= 0x10;
         replace(&world.disk, &path, &bytes);
-        let mut store = LogStore::open(world, &dir).expect("opens");
+        let mut store = open_store(world, &dir).expect("opens");
         assert_eq!(entries(&mut store).await, [entry(1, 0)]);
     });
 }
@@ -216,7 +221,7 @@ fn unsynced_entries_of_a_killed_process_are_synced_on_open() {
             let host = simulation.add_host("voter");
             simulation.start(host, |world| {
                 Box::pin(async move {
-                    drop(LogStore::open(world.clone(), path).expect("opens"));
+                    drop(open_store(world.clone(), path).expect("opens"));
                     let other = Path::new("/other");
                     drop(populated_store(&world, other).await);
                     let original = world.disk.read(&other.join("quorum.log")).expect("reads");
@@ -233,7 +238,7 @@ fn unsynced_entries_of_a_killed_process_are_synced_on_open() {
                 let recovered = Rc::clone(&recovered);
                 simulation.start(host, |world| {
                     Box::pin(async move {
-                        let mut store = LogStore::open(world, path).expect("opens");
+                        let mut store = open_store(world, path).expect("opens");
                         recovered.set(Some(entries(&mut store).await.len()));
                         std::future::pending::<()>().await;
                     })
@@ -257,11 +262,11 @@ fn corrupt_vote_is_rejected() {
             let mut bytes = original.clone();
             bytes[at] ^= 0x10;
             replace(&world.disk, &path, &bytes);
-            assert!(LogStore::open(world.clone(), &dir).is_err(), "byte {at}");
+            assert!(open_store(world.clone(), &dir).is_err(), "byte {at}");
         }
         let file = world.disk.open(&path, OpenMode::Write).expect("opens");
         file.set_len(0).expect("cuts");
-        assert!(LogStore::open(world, &dir).is_err());
+        assert!(open_store(world, &dir).is_err());
     });
 }
 
@@ -295,7 +300,7 @@ fn entries_and_votes_are_stored_on_a_full_disk() {
         let result = Rc::clone(&recovered);
         simulation.start(host, |world| {
             Box::pin(async move {
-                let mut store = LogStore::open(world, path).expect("opens");
+                let mut store = open_store(world, path).expect("opens");
                 let term = store.vote().map_or(0, |vote| vote.leader_id.term);
                 result.set((term, entries(&mut store).await.len()));
             })

@@ -65,7 +65,7 @@ use openraft::{AsyncRuntime, Config, Raft, ReadPolicy, SnapshotPolicy};
 use tokio::sync::Notify;
 use world::{World, watch};
 
-use crate::lifecycle::NotReadyReason;
+use crate::lifecycle::{EssentialTasks, Lifecycle, NotReadyReason};
 use crate::metadata::{CommitError, Publisher};
 use crate::peer::PeerConnector;
 
@@ -141,6 +141,7 @@ struct Core {
     lineage_store: Rc<LineageStore>,
     /// Reports a lost quorum through the readiness check.
     not_ready: NotReadyReason,
+    essential: EssentialTasks,
     /// When this node last heard from a leader.
     last_leader_contact_at: Rc<Cell<Option<Duration>>>,
     /// The leader that other nodes report, while this node has no contact with one.
@@ -213,6 +214,10 @@ impl Core {
         // The task ends with the process or the quorum.
         drop(Runtime::spawn(future));
     }
+
+    fn spawn_essential(&self, future: impl Future<Output = ()> + 'static) {
+        Self::spawn(self.essential.clone().run(Box::pin(future)));
+    }
 }
 
 /// Returns the initial voters: the configured ones, or else this node alone.
@@ -253,10 +258,10 @@ impl Quorum {
         identity: Identity,
         dir: &Path,
         publisher: Publisher,
-        not_ready: NotReadyReason,
+        lifecycle: &Lifecycle,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
         let seed = world.rng.next_u64("quorum");
-        let opening = Self::open_seeded(world, peers, identity, dir, publisher, not_ready);
+        let opening = Self::open_seeded(world, peers, identity, dir, publisher, lifecycle);
         Box::pin(Runtime::scope(seed, opening)).await
     }
 
@@ -266,14 +271,14 @@ impl Quorum {
         identity: Identity,
         dir: &Path,
         publisher: Publisher,
-        not_ready: NotReadyReason,
+        lifecycle: &Lifecycle,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
         lineage::prepare(&*world.disk, dir)?;
         let lineage_store = Rc::new(LineageStore::open(world.clone(), dir)?);
         let (node, id) = (identity.node, identity.id());
         let voters = Rc::new(voters(&publisher.latest().settings.broker, node));
         let is_voter = voters.contains_key(&id);
-        let log = LogStore::open(world.clone(), dir)?;
+        let log = LogStore::open(world.clone(), dir, lifecycle.essential.clone())?;
         let state_machine =
             StateMachine::new(world.clone(), dir, node, publisher.clone(), log.writer());
         let downgraded = state_machine.downgraded();
@@ -298,7 +303,8 @@ impl Quorum {
             raft,
             publisher,
             lineage_store,
-            not_ready,
+            not_ready: lifecycle.not_ready.clone(),
+            essential: lifecycle.essential.clone(),
             last_leader_contact_at: Rc::default(),
             observed_leader: Rc::default(),
             leadership_changed: Rc::default(),
@@ -311,7 +317,7 @@ impl Quorum {
         // These run on every node, because any node may become a voter and the leader.
         Core::spawn(voters::complete_changes(core.clone()));
         Core::spawn(lineage::watch(core.clone()));
-        Core::spawn(observer::observe(core.clone()));
+        core.spawn_essential(observer::observe(core.clone()));
         let quorum = Self { core, leaderships };
         let quorum_ref = serve::start(quorum.clone());
         Core::spawn(quorum.core.clone().snapshot_on_downgrade(downgraded));

@@ -83,7 +83,7 @@ impl QuorumRef {
 #[expect(clippy::disallowed_methods, reason = "bounded by the requests in flight (ADR 0006)")]
 pub(super) fn start(quorum: Quorum) -> QuorumRef {
     let (messages, mut inbox) = mpsc::unbounded_channel();
-    Core::spawn(async move {
+    quorum.core.clone().spawn_essential(async move {
         while let Some(message) = inbox.recv().await {
             match message {
                 Message::Peer(request, reply_tx) => {

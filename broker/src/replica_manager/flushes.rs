@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use engine::log::writeback::{Progress, WritebackQueue};
 use tokio::sync::Notify;
-use world::tasks::spawn_local;
 
 use super::ReplicaManager;
 use crate::partition::{
@@ -59,7 +58,7 @@ impl ReplicaManager {
             FlushSchedule::After(delay) => {
                 let replicas = Rc::clone(self);
                 let partition = Rc::clone(partition);
-                spawn_local(async move {
+                self.node.lifecycle.essential.spawn(async move {
                     replicas.node.world.clock.sleep(delay).await;
                     partition.borrow_mut().on_flush_timer();
                     replicas.make_durable(&partition);

@@ -20,8 +20,9 @@ const CHECKPOINT_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Runs the pending truncations in the background, while other partitions keep replicating.
 pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, partitions: Vec<PartitionRef>) {
     if !partitions.is_empty() {
+        let essential = &replicas.node.lifecycle.essential;
         let replicas = Rc::clone(replicas);
-        spawn_local(async move { run_truncations(&replicas, &partitions).await });
+        essential.spawn(async move { run_truncations(&replicas, &partitions).await });
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use storage::WriteJob;
 use tokio::sync::Notify;
-use world::tasks::{PeriodicYield, TaskHandle, blocking, spawn_local};
+use world::tasks::{PeriodicYield, TaskHandle, blocking};
 
 use super::ReplicaManager;
 use crate::partition::{PartitionRef, flush_all, wait_for_current_flush};
@@ -72,7 +72,7 @@ impl ReplicaManager {
         partition.borrow_mut().set_write_task(true);
         self.track_files(partition);
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
-        Some(spawn_local(async move {
+        Some(self.node.lifecycle.essential.spawn(async move {
             while let Some(job) = next.take() {
                 blocking(&*replicas.node.world.tasks, job.pool(), move || job.run()).await;
                 let is_outdated = partition.borrow().is_finishing_write();

@@ -9,7 +9,7 @@ use engine::fetch_session::PartitionFetch;
 use engine::metadata::is_internal;
 use wire::fetch::request::ReplicaState;
 use wire::{FetchRequest, FetchResponse};
-use world::tasks::{PeriodicYield, spawn_local};
+use world::tasks::PeriodicYield;
 
 use super::session::{FetchSessionClient, partition_id};
 use crate::ids::PartitionId;
@@ -113,7 +113,7 @@ impl Fetcher {
             changed: tokio::sync::Notify::new(),
             stopped: Cell::new(false),
         });
-        spawn_local(Rc::clone(&fetcher).run());
+        replicas.node.lifecycle.essential.spawn(Rc::clone(&fetcher).run());
         fetcher
     }
 

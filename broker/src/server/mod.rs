@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Settings;
+use storage::Checkpoint;
 use tokio::sync::mpsc;
 use world::clock::LocalFuture;
 use world::{Bucket, World, watch};
@@ -33,6 +34,7 @@ use crate::api::{Apis, LogLevels};
 use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel, wait_until_safe};
 use crate::data_dir::DataDir;
+use crate::lifecycle::PANIC_MESSAGE;
 use crate::log_manager::LogManager;
 use crate::node::Node;
 use crate::quorum::Leadership;
@@ -153,9 +155,7 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
                 }
                 format!("this broker's disk has failed: {reason}")
             }
-            () = essential.panicked() => {
-                "an essential task has panicked; hint: restart the broker, and report the panic in its log as a bug".to_owned()
-            }
+            () = essential.panicked() => PANIC_MESSAGE.to_owned(),
         }
     }
 }
@@ -255,33 +255,49 @@ impl RunningBroker {
         Box::pin(self.shut_down())
     }
 
-    async fn shut_down(self) -> io::Result<()> {
+    async fn shut_down(mut self) -> io::Result<()> {
+        let essential = self.node.lifecycle.essential.clone();
+        // A shard may wait forever for a task that has panicked.
+        let closed = tokio::select! {
+            biased;
+            () = essential.panicked() => None,
+            closed = self.close_shards_and_quorum() => Some(closed),
+        };
+        // The contents of a failed disk are unknown, so the next process must not trust them.
+        self.logs.mark_unclean_if_disk_failed();
+        let Some(closed) = closed.filter(|_| !essential.has_panicked()) else {
+            self.kill().await;
+            return Err(io::Error::other("an essential task has panicked"));
+        };
+        let checkpoints = closed?;
+        if let Some(reason) = self.logs.disk_failure.reason() {
+            return Err(io::Error::other(reason));
+        }
+        if let Err(error) = self.logs.close_journal() {
+            self.logs.report_disk_error(&error, world::disk::is_full(&error));
+            self.logs.mark_unclean_if_disk_failed();
+            return Err(error);
+        }
+        self.logs.log_dir.close(&checkpoints)
+    }
+
+    /// If this is cancelled, `self.shards` has the shards that may still run.
+    async fn close_shards_and_quorum(&mut self) -> io::Result<Vec<Checkpoint>> {
         self.controlled_shutdown().await;
         self.controller.quorum.transfer_leadership().await;
         self.node.lifecycle.begin_stop();
         let (mut checkpoints, mut failure) = (Vec::new(), None);
-        for (thread, closed) in self.shards {
+        while let Some((thread, closed)) = self.shards.first_mut() {
             if let Ok(closed) = closed.await {
                 checkpoints.extend(closed);
             }
             if let Err(error) = thread.await {
-                failure = Some(format!("a shard thread failed: {error}"));
+                failure = Some(io::Error::other(format!("a shard thread failed: {error}")));
             }
+            drop(self.shards.remove(0));
         }
         self.controller.quorum.stop().await;
-        // The contents of a failed disk are unknown, so the next process must not trust them.
-        self.logs.mark_unclean_if_disk_failed();
-        match failure.or_else(|| self.logs.disk_failure.reason().map(str::to_owned)) {
-            Some(reason) => Err(io::Error::other(reason)),
-            None => {
-                if let Err(error) = self.logs.close_journal() {
-                    self.logs.report_disk_error(&error, world::disk::is_full(&error));
-                    self.logs.mark_unclean_if_disk_failed();
-                    return Err(error);
-                }
-                self.logs.log_dir.close(&checkpoints)
-            }
-        }
+        failure.map_or(Ok(checkpoints), Err)
     }
 
     /// Stops the broker immediately, as in a crash: nothing more is sent, written or closed. Its

@@ -196,9 +196,9 @@ async fn open_quorum(
         Identity { cluster_id: Arc::clone(&cluster_id), node: id, directory: data_dir.directory };
     let (lifecycle, peers) =
         (Lifecycle::new(), PeerConnector::new(world.clone(), id, Arc::clone(&security)));
-    let (dir, not_ready) = (data_dir.metadata_dir(), lifecycle.not_ready.clone());
+    let dir = data_dir.metadata_dir();
     let (quorum, quorum_ref) =
-        Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, not_ready).await?;
+        Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, &lifecycle).await?;
     let (leaderships, applied) = (quorum.leaderships(), AppliedMetadataOffset::new(shard_count));
     let node = Node {
         world,
@@ -221,7 +221,7 @@ fn start_remote_storage(
     controller: &Arc<ActiveController>,
     broker: &BrokerConfig,
 ) {
-    spawn_local(executor.run());
+    controller.node.lifecycle.essential.spawn(executor.run());
     spawn_local(tier::start_first_incarnation(Arc::clone(controller)));
     spawn_local(tier::collect_deleted_topics(Arc::clone(tiers), Arc::clone(controller)));
     spawn_local(tier::collect_replication_objects(Arc::clone(tiers), Arc::clone(controller)));

@@ -40,6 +40,19 @@ pub(crate) fn with_broker(test: impl AsyncFnOnce(&mut TestClient)) {
 
 /// Runs `test` against a broker with these settings.
 pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&mut TestClient)) {
+    with_world(std::convert::identity, overrides, async |running, mut peer| {
+        test(&mut peer).await;
+        drop(peer);
+        running.stop().await.expect("the broker stops cleanly");
+    });
+}
+
+/// Starts a broker in a changed world, and leaves it to `test` to stop it.
+pub(crate) fn with_world(
+    change: impl FnOnce(World) -> World,
+    overrides: &[(&str, &str)],
+    test: impl AsyncFnOnce(broker::RunningBroker, TestClient),
+) {
     let temp_dir = tempfile::tempdir().expect("cannot create a temporary directory");
     let dir = temp_dir.path().join("data");
     let mut settings: config::Properties = [
@@ -58,7 +71,7 @@ pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime starts");
     LocalSet::new().block_on(&runtime, async {
-        let world = World::real(RealOptions::default());
+        let world = change(World::real(RealOptions::default()));
         let running =
             broker::Broker::start(world.clone(), settings, None).await.expect("the broker starts");
         let port = running.addresses()[0].1.port();
@@ -66,7 +79,7 @@ pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&
             world.net.connect("127.0.0.1", port).await.expect("the broker accepts connections");
         let cluster_id = running.cluster_id().to_owned();
         let http_port = running.http_address().map(|address| address.port());
-        let mut peer = TestClient {
+        let peer = TestClient {
             stream,
             correlation_id: 7,
             cluster_id,
@@ -74,9 +87,7 @@ pub(crate) fn with_settings(overrides: &[(&str, &str)], test: impl AsyncFnOnce(&
             http_port,
             spans: running.spans(),
         };
-        test(&mut peer).await;
-        drop(peer);
-        running.stop().await.expect("the broker stops cleanly");
+        test(running, peer).await;
     });
 }
 

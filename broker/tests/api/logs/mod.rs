@@ -4,3 +4,4 @@ mod compaction;
 mod compression;
 mod corruption;
 mod flushing;
+mod panics;
