@@ -66,7 +66,7 @@ fn documented_steps() -> Result<[String; 4]> {
     // The release's image is tagged with its commit, by a value that Helm would keep.
     let previous = format!("klamm:{LATEST_RELEASE}");
     let replacements =
-        [("klamm:0.1.0", previous.as_str()), ("--reset-then-reuse-values", "--reset-values")];
+        [("klamm:0.2.0", previous.as_str()), ("--reset-then-reuse-values", "--reset-values")];
     let steps = commands("upgrade.md", &replacements)?;
     steps.try_into().map_err(|steps| anyhow!("the page has unexpected steps: {steps:#?}"))
 }
