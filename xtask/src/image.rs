@@ -157,7 +157,7 @@ pub(crate) fn build(root: &Path, arch: &str, profile: &str) -> Result<PathBuf> {
     let flags = "-C target-feature=+crt-static";
     let mut cargo = std::process::Command::new("cargo");
     cargo
-        .args(["build", "--package", "klamm", "--profile", profile, "--target", target])
+        .args(["rustc", "--package=klamm", "--bin=klamm", "--profile", profile, "--target", target])
         .env(format!("CARGO_TARGET_{}_RUSTFLAGS", target.to_uppercase().replace('-', "_")), flags)
         .current_dir(root);
     if target.starts_with("aarch64") {
@@ -165,10 +165,25 @@ pub(crate) fn build(root: &Path, arch: &str, profile: &str) -> Result<PathBuf> {
         cargo.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", gcc);
         cargo.env("CC_aarch64_unknown_linux_gnu", gcc);
     }
+    if supports_packed_relocations() {
+        // The binary is almost 3 MB smaller, and has that much less to read when it starts.
+        cargo.args(["--", "-Clink-arg=-Wl,-z,pack-relative-relocs"]);
+    }
     let status = cargo.status().context("cannot run cargo")?;
     ensure!(status.success(), "the binary could not be built: {status}");
     let binary = crate::programs::target_dir(root).join(target).join(profile).join("klamm");
     Ok(binary)
+}
+
+/// A static binary applies its own relocations, so only the glibc that it is linked with matters.
+fn supports_packed_relocations() -> bool {
+    const FIRST_MINOR_VERSION: u32 = 36;
+    let Ok(output) = std::process::Command::new("getconf").arg("GNU_LIBC_VERSION").output() else {
+        return false;
+    };
+    let version = String::from_utf8_lossy(&output.stdout);
+    let minor = version.trim().strip_prefix("glibc 2.").and_then(|it| it.parse::<u32>().ok());
+    minor.is_some_and(|minor| minor >= FIRST_MINOR_VERSION)
 }
 
 /// Builds the binary that tests use, and strips its symbols.
