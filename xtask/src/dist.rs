@@ -14,7 +14,7 @@ use crate::image;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The largest compressed image that may be released.
 const IMAGE_BYTES_MAX: usize = 25_000_000;
-const IMAGE_ZSTD_LEVEL: i32 = 22;
+const IMAGE_ZSTD_LEVEL: i32 = 19;
 
 /// Build the binary archive, image, charts, install.yaml, SBOM and checksums of a release.
 #[derive(clap::Args)]
