@@ -130,6 +130,21 @@ fn an_eviction_leaves_the_cached_spans_verified() {
 }
 
 #[test]
+fn many_small_reads_stop_checking_the_pages_ahead() {
+    for (max_bytes, keeps_spans) in [(1, false), (200_000, true)] {
+        run(async |mut ctx| {
+            evict(&ctx, 1000);
+            for _ in 0..100 {
+                ctx.fixture.read(0, max_bytes).unwrap();
+            }
+            assert_eq!(range(&mut ctx.fixture, 9, BATCHES, 1 << 20).is_some(), keeps_spans);
+            ctx.fixture.read(9, 1 << 20).unwrap();
+            assert!(range(&mut ctx.fixture, 9, BATCHES, 1 << 20).is_some());
+        });
+    }
+}
+
+#[test]
 fn only_the_batches_around_an_evicted_page_are_copied() {
     run(async |mut ctx| {
         for _ in 0..4 {

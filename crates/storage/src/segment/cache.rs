@@ -29,6 +29,10 @@ const READAHEAD_BYTES_MAX: u64 = 64 << 20;
 /// The kernel loads aligned groups of pages up to this size, which may begin before a read.
 const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
+/// Checking the pages that readahead could reach this many times costs about as much as verifying
+/// their batches again.
+const SMALL_READS_MAX: u32 = 32;
+
 /// The number of files that the read caches of a log directory may still open.
 pub(crate) struct FileBudget(pub(crate) AtomicUsize);
 
@@ -66,6 +70,8 @@ struct State {
     file: Option<Arc<CachedFile>>,
     /// Whether a read went to the disk. From then on, reading cached pages can start readahead too.
     has_read_from_disk: bool,
+    /// The reads below [`SPAN_BYTES`] that have checked for evicted pages since the last larger one.
+    small_reads: u32,
 }
 
 impl State {
@@ -80,6 +86,11 @@ impl State {
         let first = self.spans.partition_point(|it| it.bytes.end <= bytes.start);
         self.spans[first..].iter().map(|it| &it.bytes).take_while(|it| it.start < bytes.end)
     }
+}
+
+/// The bytes that a read of `bytes` can load into the page cache.
+fn reach(bytes: &Range<u64>) -> Range<u64> {
+    bytes.start.saturating_sub(FOLIO_BYTES_MAX)..bytes.end + READAHEAD_BYTES_MAX
 }
 
 /// Adds to `evicted` the start position of each span in `run` that has a page missing from the page
@@ -236,6 +247,20 @@ impl ReadCache {
         if has_read_from_disk || !file.is_resident(bytes.start, bytes.end - bytes.start) {
             self.state().has_read_from_disk = true;
             self.invalidate_evicted(file, bytes);
+            self.limit_checks(bytes);
+        }
+    }
+
+    /// Drops the spans around a series of small reads, such as a queue's, which would each check
+    /// thousands of times as many pages as they read.
+    fn limit_checks(&self, bytes: &Range<u64>) {
+        let mut state = self.state();
+        let is_small = bytes.end - bytes.start < SPAN_BYTES;
+        state.small_reads = if is_small { state.small_reads + 1 } else { 0 };
+        if state.small_reads == SMALL_READS_MAX {
+            state.small_reads = 0;
+            drop(state);
+            self.invalidate(&reach(bytes));
         }
     }
 
@@ -253,7 +278,7 @@ impl ReadCache {
 
     /// Drops the spans with evicted pages that a read of `bytes`, or its readahead, could load.
     pub(crate) fn invalidate_evicted(&self, file: &dyn File, bytes: &Range<u64>) {
-        let reach = bytes.start.saturating_sub(FOLIO_BYTES_MAX)..bytes.end + READAHEAD_BYTES_MAX;
+        let reach = reach(bytes);
         // Appends need the lock, so it is not held during system calls.
         let spans: Vec<Range<u64>> = self.state().overlapping(&reach).cloned().collect();
         let mut evicted = Vec::new();
