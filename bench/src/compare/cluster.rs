@@ -37,7 +37,7 @@ impl BenchCluster {
     }
 
     pub(crate) fn kafka(memory: u64) -> Result<Self> {
-        Self::start("kafka", Product::kafka()?, memory, &[])
+        Self::start("kafka", Product::kafka()?, memory, &[super::KAFKA_DELETE_DELAY.to_owned()])
     }
 
     fn start(

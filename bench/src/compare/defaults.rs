@@ -146,7 +146,7 @@ fn run_pairs<T>(
     measure: impl Fn(&Target) -> Result<T>,
 ) -> Result<Vec<(T, T)>> {
     let klamm = disk.launch("klamm", Product::Klamm(args.klamm.clone()), &args.settings)?;
-    let kafka = disk.launch("kafka", Product::kafka()?, &[])?;
+    let kafka = disk.launch("kafka", Product::kafka()?, &[super::KAFKA_DELETE_DELAY.to_owned()])?;
     let mut pairs = Vec::new();
     for number in 0..=args.pairs {
         let run_round = |cluster: &Cluster| -> Result<T> {

@@ -45,6 +45,8 @@ const STARTUP_SAMPLES: usize = 5;
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// How long both systems take to remove deleted files.
 const DELETE_DELAY: Duration = Duration::from_secs(2);
+/// Kafka ignores a deleted topic's own delay. By default, it would remove the files during a later round.
+const KAFKA_DELETE_DELAY: &str = "log.segment.delete.delay.ms=1000";
 /// How long to wait for a broker to close deleted files, and then to become idle.
 const RECLAIM_SECONDS_MAX: u32 = 60;
 /// The largest fraction of a core that an idle broker uses.

@@ -54,7 +54,7 @@ impl BrokerProcess {
     }
 
     pub(crate) fn kafka(jars: &Kafka, dir: &Path, memory: u64) -> Result<Self> {
-        let (config, address) = jars.prepare(dir, "")?;
+        let (config, address) = jars.prepare(dir, super::KAFKA_DELETE_DELAY)?;
         let mut command = Command::new("java");
         command.args(JVM_OPTIONS).arg("-cp").arg(jars.classpath()).arg("kafka.Kafka").arg(config);
         Self::new("kafka", address.to_string(), dir, &command, memory)
