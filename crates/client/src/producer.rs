@@ -10,7 +10,7 @@
 //! was lost is not written twice (KIP-98). A batch that is too large for its topic is split at the
 //! front of the queue, so later records do not overtake it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
@@ -162,6 +162,8 @@ struct Pending {
     caller: u64,
     /// Whether its batch was refused and split here.
     ends_batch: bool,
+    /// The error, if the broker has named this record as invalid.
+    rejection: OnceCell<Box<Error>>,
     result_tx: oneshot::Sender<Result<Delivered, Error>>,
 }
 
@@ -176,7 +178,9 @@ impl Splits {
     /// Each split costs requests, for which other callers wait.
     const PER_CALLER: usize = 50;
 
-    /// Divides a refused batch between its callers, or else in halves. Returns whether it did.
+    /// Prepares a refused batch for another attempt, and returns whether it gets one. The batch is
+    /// divided between its callers. That of one caller is halved, unless the broker has named its
+    /// invalid records.
     fn divide(&mut self, batch: &mut [Pending]) -> bool {
         let caller = batch[0].caller;
         if batch.iter().all(|it| it.caller == caller) {
@@ -184,7 +188,9 @@ impl Splits {
             if caller == 0 || batch.len() == 1 || self.count > Self::PER_CALLER {
                 return false;
             }
-            batch[batch.len() / 2 - 1].ends_batch = true;
+            if batch.iter().all(|it| it.rejection.get().is_none()) {
+                batch[batch.len() / 2 - 1].ends_batch = true;
+            }
         }
         for part in batch.chunk_by_mut(|a, b| a.caller == b.caller) {
             part[part.len() - 1].ends_batch = true;
@@ -364,6 +370,7 @@ impl Producer {
             queued_at,
             caller: self.caller,
             ends_batch: false,
+            rejection: OnceCell::new(),
             result_tx,
         });
         if !queue.is_draining {
@@ -449,11 +456,7 @@ impl Inner {
             if matches!(code, Some(ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp))
                 && splits.divide(&mut batch)
             {
-                let mut queues = self.queues.borrow_mut();
-                let queue = queues.get_mut(&partition).expect("queues are never removed");
-                for pending in batch.into_iter().rev() {
-                    queue.pending.push_front(pending);
-                }
+                self.requeue_valid(&partition, batch);
                 continue;
             }
             if let (Some(transaction), Err(error)) = (&self.transaction, &outcome) {
@@ -506,6 +509,25 @@ impl Inner {
         }
     }
 
+    /// Fails the records that the broker has named as invalid, and returns the others to the front
+    /// of the queue.
+    fn requeue_valid(&self, partition: &TopicPartition, batch: Vec<Pending>) {
+        let mut queues = self.queues.borrow_mut();
+        let queue = queues.get_mut(partition).expect("queues are never removed");
+        let mut ends_batch = false;
+        for mut pending in batch.into_iter().rev() {
+            ends_batch |= pending.ends_batch;
+            if let Some(error) = pending.rejection.take() {
+                self.buffered.set(self.buffered.get() - pending.bytes);
+                let _ = pending.result_tx.send(Err(*error));
+            } else {
+                pending.ends_batch = std::mem::take(&mut ends_batch);
+                queue.pending.push_front(pending);
+            }
+        }
+        self.progress.notify_waiters();
+    }
+
     /// Delivers one batch, and returns its base offset and log append time, if known.
     async fn deliver(
         &self,
@@ -534,7 +556,7 @@ impl Inner {
                     Some(encoded) => encoded,
                     None => encoded.insert(self.build_batch(partition, batch).await?),
                 };
-                self.produce(partition, bytes.clone()).await
+                self.produce(partition, bytes.clone(), batch).await
             })
             .await;
         let count = i32::try_from(batch.len()).expect("a batch is bounded by batch_bytes");
@@ -649,6 +671,7 @@ impl Inner {
         &self,
         partition: &TopicPartition,
         batch: Bytes,
+        records: &[Pending],
     ) -> Result<(Option<i64>, Option<i64>), Error> {
         let route = |topic: &TopicMetadata| {
             (topic.id, topic.partitions.get(&partition.partition).and_then(|it| it.leader))
@@ -697,7 +720,16 @@ impl Inner {
             partition_response.into_iter().find(|entry| entry.index == partition.partition);
         let entry = partition_response
             .ok_or_else(|| Error::refused(partition.to_string(), ErrorCode::UnknownServerError))?;
-        Error::check(entry.error_code, || partition.to_string(), entry.error_message.as_ref())?;
+        let check = |message| Error::check(entry.error_code, || partition.to_string(), message);
+        for invalid in &entry.record_errors {
+            if let Ok(index) = usize::try_from(invalid.batch_index)
+                && let Some(record) = records.get(index)
+                && let Err(error) = check(invalid.batch_index_error_message.as_ref())
+            {
+                record.rejection.get_or_init(|| Box::new(error));
+            }
+        }
+        check(entry.error_message.as_ref())?;
         let append_time = Some(entry.log_append_time_ms).filter(|time| *time >= 0);
         Ok((Some(entry.base_offset).filter(|base| *base >= 0), append_time))
     }
