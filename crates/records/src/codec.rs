@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::ConfigResource;
 use client::admin::schemas::escape;
 use client::{Admin, ConsumedRecord, ProducerRecord};
 use schemas::Schema;
@@ -373,9 +372,13 @@ struct Validation {
 /// Reads a topic's schema settings for keys and values. Returns the defaults if the brokers refuse
 /// to describe it.
 async fn validation(admin: &Admin, topic: &str) -> Result<[Validation; 2], Error> {
-    let resource = ConfigResource::Topic(topic.into());
-    let settings = match admin.describe_configs(&resource, false).await {
-        Err(error) if error.is_retriable() && error.code().is_none() => return Err(error.into()),
+    let settings = match admin.encoding_settings(topic).await {
+        Err(error)
+            if error.is_retriable()
+                && error.code() != Some(wire::ErrorCode::UnknownTopicOrPartition) =>
+        {
+            return Err(error.into());
+        }
         settings => settings.unwrap_or_default(),
     };
     Ok(["key", "value"].map(|part| {

@@ -156,6 +156,26 @@ fn only_the_invalid_record_of_a_request_fails() -> Result<()> {
 }
 
 #[test]
+fn many_invalid_records_leave_the_valid_ones_in_order() -> Result<()> {
+    let (cluster, console) = open_console("")?;
+    cluster.run_klamm("topic create state -c cleanup.policy=compact")?;
+    let is_valid = |index: &usize| index.is_multiple_of(3);
+    let records: Value =
+        (0..1500).map(|it| json!({ "key": is_valid(&it).then_some(it), "value": it })).collect();
+    let response = post(&console, "state", "json", &json!({ "records": records }).to_string())?;
+    for index in 0..1500 {
+        let result = &response["offsets"][index];
+        match is_valid(&index) {
+            true => assert_eq!(result["offset"], index / 3, "{result}"),
+            false => assert_eq!(result["error_code"], 422, "{result}"),
+        }
+    }
+    let expected: String = (0..1500).filter(is_valid).map(|it| format!("{it},")).collect();
+    assert_eq!(cluster.run_klamm("consume state -e -f %s,")?, expected);
+    Ok(())
+}
+
+#[test]
 fn a_start_that_would_skip_records_is_corrected_or_reported() -> Result<()> {
     let (cluster, console) = open_console("")?;
     cluster.run_klamm("topic create orders -p 2")?;
@@ -283,6 +303,24 @@ fn a_denied_schema_leaves_the_other_records_decoded() -> Result<()> {
         "",
     )?;
     assert!(page.contains("denied") && page.contains(r#""value":"7""#), "{page}");
+    Ok(())
+}
+
+#[test]
+fn a_writer_without_describe_configs_encodes_keys_with_the_topics_subject() -> Result<()> {
+    let broker = secured_broker()?;
+    broker.administer("topic create orders -c klamm.schema.key.subject=ids-key")?;
+    broker.administer("acl add --user alice --topic orders --operation Write")?;
+    e2e::kafka::disk().write_atomic(&broker.dir().join("id.avsc"), b"\"long\"")?;
+    broker.administer("schema register ids-key id.avsc")?;
+    let console = console_with_login(&broker, "")?;
+    let headers = ["Content-Type: application/vnd.kafka.avro.v2+json", &basic("alice", PASSWORD)];
+    let post =
+        || console.send("POST /topics/orders", &headers, r#"{"records":[{"key":7,"value":null}]}"#);
+    assert_eq!(post()?.0, 403, "the subject may not be read");
+    broker.administer("acl add --user alice --topic ids --operation Describe")?;
+    let (_, response) = post()?;
+    assert!(response.contains(r#""key_schema_id":1"#), "{response}");
     Ok(())
 }
 

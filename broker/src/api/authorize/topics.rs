@@ -1,5 +1,6 @@
 //! Authorization rules for the APIs that manage topics and configs.
 
+use client::admin::ENCODING_TAG;
 use engine::metadata::{ConfigOperation, Resource};
 use wire::acl::CLUSTER_NAME;
 use wire::acl::Operation::{self, Alter, AlterConfigs, Delete, Describe, DescribeConfigs};
@@ -7,7 +8,9 @@ use wire::acl::ResourceType::{Cluster, Group, Topic};
 use wire::create_partitions::response::CreatePartitionsTopicResult;
 use wire::create_topics::response::CreatableTopicResult;
 use wire::delete_topics::response::DeletableTopicResult;
+use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::DescribeConfigsResult;
+use wire::queue::{flag, has_tag};
 use wire::{ErrorCode, Str, Uuid};
 
 use super::{
@@ -126,9 +129,29 @@ impl Rule for wire::CreatePartitionsRequest {
     }
 }
 
+/// Producers and consumers need these settings to encode and decode a topic's records.
+const ENCODING_SETTINGS: [&str; 4] = [
+    "klamm.schema.key.subject",
+    "klamm.schema.key.validation",
+    "klamm.schema.value.subject",
+    "klamm.schema.value.validation",
+];
+
+fn asks_for_encoding(resource: &DescribeConfigsResource) -> bool {
+    resource.resource_type == Resource::TOPIC && has_tag(&resource.unknown, ENCODING_TAG)
+}
+
 impl Rule for wire::DescribeConfigsRequest {
     fn authorize(&mut self, ctx: &RequestContext) -> AuthorizationResult<Self::Response> {
+        for resource in self.resources.iter_mut().filter(|it| asks_for_encoding(it)) {
+            resource.configuration_keys = Some(ENCODING_SETTINGS.map(Str::from_static).into());
+            // Other tagged fields ask for what needs DescribeConfigs.
+            resource.unknown = flag(ENCODING_TAG);
+        }
         let denied = remove_denied(&mut self.resources, |it| {
+            if asks_for_encoding(it) && ctx.would_allow(Describe, Topic, &it.resource_name) {
+                return None;
+            }
             Some(DescribeConfigsResult {
                 error_code: deny_config(ctx, DescribeConfigs, it.resource_type, &it.resource_name)?,
                 error_message: None,

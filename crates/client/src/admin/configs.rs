@@ -62,6 +62,9 @@ impl fmt::Display for ConfigResource {
 
 /// Klamm's tagged field on a topic override that a mirror has copied. It is empty.
 pub const MIRRORED_TAG: u32 = 10_000;
+/// Klamm's tagged field on a topic in DescribeConfigs. It is empty. A client that has only Describe
+/// on the topic then gets the settings that say how its records are encoded.
+pub const ENCODING_TAG: u32 = 10_007;
 
 /// A setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,6 +157,17 @@ impl Admin {
     ) -> Result<BTreeMap<String, ConfigEntry>, Error> {
         let result =
             self.describe_resource(resource, with_documentation, wire::TaggedFields::EMPTY).await?;
+        Ok(result.configs.into_iter().map(config_entry).collect())
+    }
+
+    /// Returns at least the subjects and validation levels of a topic, by key. Unless the brokers
+    /// are older than 0.3.0, Describe on the topic is enough.
+    pub async fn encoding_settings(
+        &self,
+        topic: &str,
+    ) -> Result<BTreeMap<String, ConfigEntry>, Error> {
+        let resource = ConfigResource::Topic(topic.into());
+        let result = self.describe_resource(&resource, false, flag(ENCODING_TAG)).await?;
         Ok(result.configs.into_iter().map(config_entry).collect())
     }
 

@@ -31,7 +31,7 @@ pub mod voters;
 
 pub use acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 pub use brokers::{BrokerDescription, ClusterDescription, LogDirDescription};
-pub use configs::{ConfigEntry, ConfigResource, ConfigSource, MIRRORED_TAG, Synonym};
+pub use configs::{ConfigEntry, ConfigResource, ConfigSource, ENCODING_TAG, MIRRORED_TAG, Synonym};
 pub use credentials::{CredentialInfo, NewCredential};
 pub use features::{FeatureDescription, UpgradeType};
 pub use group_survey::{REQUESTS_AT_ONCE, SurveyedGroup};

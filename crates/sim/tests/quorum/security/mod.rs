@@ -5,6 +5,7 @@
 
 mod acls;
 mod audit;
+mod encoding;
 mod groups;
 mod limits;
 mod oauth;
