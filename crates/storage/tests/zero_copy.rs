@@ -131,7 +131,7 @@ fn an_eviction_leaves_the_cached_spans_verified() {
 
 #[test]
 fn many_small_reads_stop_checking_the_pages_ahead() {
-    for (max_bytes, keeps_spans) in [(1, false), (200_000, true)] {
+    for (max_bytes, keeps_spans) in [(1, false), (125_000, false), (300_000, true)] {
         run(async |mut ctx| {
             evict(&ctx, 1000);
             for _ in 0..100 {
@@ -142,6 +142,19 @@ fn many_small_reads_stop_checking_the_pages_ahead() {
             assert!(range(&mut ctx.fixture, 9, BATCHES, 1 << 20).is_some());
         });
     }
+}
+
+#[test]
+fn small_reads_do_not_interrupt_a_pending_send() {
+    run(async |mut ctx| {
+        evict(&ctx, 1000);
+        let pending = range(&mut ctx.fixture, 9, BATCHES, 1 << 20).unwrap();
+        for _ in 0..100 {
+            ctx.fixture.read(0, 1).unwrap();
+        }
+        let len = pending.remaining();
+        assert_eq!(ctx.send(pending).await.unwrap().len(), len);
+    });
 }
 
 #[test]

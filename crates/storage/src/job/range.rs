@@ -142,6 +142,7 @@ impl FileRange {
         }
         let sent = ready!(stream.poll_send_file(cx, file, start, len))?;
         self.bytes.start += sent as u64;
+        self.cache.on_sent(sent as u64);
         Poll::Ready(Ok(sent))
     }
 }

@@ -31,7 +31,10 @@ const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
 /// Checking the pages that readahead could reach this many times costs about as much as verifying
 /// their batches again.
-const SMALL_READS_MAX: u32 = 32;
+const EXCESS_CHECKS_MAX: u64 = 32;
+
+/// Reading or sending this many bytes justifies one such check.
+const BYTES_PER_CHECK: u64 = 256 << 10;
 
 /// The number of files that the read caches of a log directory may still open.
 pub(crate) struct FileBudget(pub(crate) AtomicUsize);
@@ -70,8 +73,9 @@ struct State {
     file: Option<Arc<CachedFile>>,
     /// Whether a read went to the disk. From then on, reading cached pages can start readahead too.
     has_read_from_disk: bool,
-    /// The reads below [`SPAN_BYTES`] that have checked for evicted pages since the last larger one.
-    small_reads: u32,
+    /// The checks for evicted pages that no reads or sends have justified, times
+    /// [`BYTES_PER_CHECK`].
+    check_debt: u64,
 }
 
 impl State {
@@ -255,13 +259,21 @@ impl ReadCache {
     /// thousands of times as many pages as they read.
     fn limit_checks(&self, bytes: &Range<u64>) {
         let mut state = self.state();
-        let is_small = bytes.end - bytes.start < SPAN_BYTES;
-        state.small_reads = if is_small { state.small_reads + 1 } else { 0 };
-        if state.small_reads == SMALL_READS_MAX {
-            state.small_reads = 0;
+        state.check_debt =
+            (state.check_debt + BYTES_PER_CHECK).saturating_sub(bytes.end - bytes.start);
+        // Without its spans, a pending send would be loaded into memory.
+        let is_sending = state.file.as_ref().is_some_and(|file| Arc::strong_count(file) > 1);
+        if state.check_debt >= EXCESS_CHECKS_MAX * BYTES_PER_CHECK && !is_sending {
+            state.check_debt = 0;
             drop(state);
             self.invalidate(&reach(bytes));
         }
+    }
+
+    /// Records a zero-copy send, which makes the spans worth their checks.
+    pub(crate) fn on_sent(&self, bytes: u64) {
+        let mut state = self.state();
+        state.check_debt = state.check_debt.saturating_sub(bytes);
     }
 
     /// Like [`Self::before_read`], for an index lookup, which reads a batch header somewhere

@@ -29,6 +29,10 @@ pub(crate) const BUFFER_BYTES: usize = 1 << 20;
 /// Extra bytes to read, because the index points somewhat before the requested batch.
 const READ_AHEAD_BYTES: usize = 8 << 10;
 
+/// The least size of a further read before the requested batch. A position from the read cache can
+/// be twice as far from it.
+const SKIP_BYTES: usize = 64 << 10;
+
 /// Smaller slices of borrowed memory are copied, so that a slow consumer does not pin a large
 /// buffer.
 const SHARE_MIN_BYTES: usize = 512 << 10;
@@ -127,7 +131,9 @@ impl Chunk {
     fn into_bytes(self, (from, to): (u64, u64)) -> Bytes {
         let selected = self.bytes.slice(self.index(from)..self.index(to));
         let is_small = self.is_borrowed && selected.len() < SHARE_MIN_BYTES;
-        if is_small { Bytes::copy_from_slice(&selected) } else { selected }
+        let is_mostly_unused =
+            self.bytes.len() <= SKIP_BYTES && selected.len() < self.bytes.len() / 2;
+        if is_small || is_mostly_unused { Bytes::copy_from_slice(&selected) } else { selected }
     }
 }
 
@@ -239,7 +245,8 @@ impl SegmentReader<'_> {
         remaining: usize,
         has_batches: bool,
     ) -> Option<Result<Chunk, ReadError>> {
-        match self.load(position, needed, remaining.min(BUFFER_BYTES)) {
+        let preferred = if has_batches { remaining } else { remaining.max(SKIP_BYTES) };
+        match self.load(position, needed, preferred.min(BUFFER_BYTES)) {
             Err(ReadError::WouldBlock) if has_batches => None,
             Ok(chunk) if chunk.bytes.len() < needed => {
                 Some(Err(self.corrupt(position, "truncated batch")))
@@ -370,5 +377,50 @@ impl SegmentReader<'_> {
 fn push_selected(chunks: &mut Vec<Bytes>, chunk: Chunk, selected: &std::ops::Range<u64>) {
     if !selected.is_empty() {
         chunks.push(chunk.into_bytes((selected.start, selected.end)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use wire::record::{BatchBuilder, Codec, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_small_fetch_reaches_its_batch_in_a_few_reads() {
+        let mut file = Vec::new();
+        for offset in 0..1000_i64 {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.push(&NewRecord::new("key", "value", 1));
+            let mut batch = builder.finish();
+            batch[..8].copy_from_slice(&offset.to_be_bytes());
+            file.extend_from_slice(&batch);
+        }
+        let reads = Cell::new(0);
+        let read_at = |buffer: &mut [u8], position: u64| {
+            reads.set(reads.get() + 1);
+            buffer.copy_from_slice(&file[position as usize..][..buffer.len()]);
+            Ok(buffer.len())
+        };
+        for is_dense in [true, false] {
+            let reader = SegmentReader {
+                backend: Backend::File(&read_at),
+                path: Path::new("0.log"),
+                size: file.len() as u64,
+                base: 0,
+                end_offset: 1000,
+                is_dense,
+                epochs: &Epochs::default(),
+                buffers: &BufferPool::new(BUFFER_BYTES, 1),
+                cache: None,
+            };
+            let request =
+                ReadRequest { from: 999, limit: 1000, max_bytes: 100, at_least_one: true };
+            let chunks = reader.fetch(BatchPosition::START, &request).unwrap().unwrap();
+            assert_eq!(chunks.concat(), file[file.len() / 1000 * 999..]);
+            assert_eq!(reads.take(), 3);
+        }
     }
 }
