@@ -6,10 +6,12 @@
 //!
 //! A step is one call of the state machine, for a request or a timer. It changes the in-memory
 //! state before its records are committed. If a write fails, all pending requests get
-//! `NOT_COORDINATOR` and the state is reloaded from the log.
+//! `NOT_COORDINATOR` and the state is reloaded from the log. It is also reloaded after a panic,
+//! which may have left it half changed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,7 @@ use bytes::BytesMut;
 use engine::Token;
 use engine::capacity::ReleaseSpare;
 use engine::{Now, Offset, TopicId};
+use futures_util::FutureExt;
 use tokio::sync::{Notify, oneshot};
 use wire::record::{BatchBuilder, Codec};
 use world::tasks::spawn_local;
@@ -69,6 +72,8 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     /// Deleted topics that the state machine has not processed yet.
     deleted_topics: RefCell<Vec<(Arc<str>, TopicId)>>,
     closed: Cell<bool>,
+    /// Whether the state must not be used until it is reloaded.
+    has_panicked: Cell<bool>,
     /// Wakes the timer task to recompute its deadline.
     wakeup: Notify,
     /// Wakes the task that sends the pending replies.
@@ -127,6 +132,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             paused_since: Cell::new(None),
             deleted_topics: RefCell::default(),
             closed: Cell::new(false),
+            has_panicked: Cell::new(false),
             wakeup: Notify::new(),
             replies_due: Notify::new(),
         });
@@ -152,6 +158,36 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             LoadState::NotLoaded | LoadState::Loaded => Unavailable::Loading,
             LoadState::Failed => Unavailable::NotCoordinator,
         }
+    }
+
+    /// Runs `work` on the loaded state.
+    fn with_active<R>(
+        &self,
+        work: impl FnOnce(&mut Active<S>) -> CoordinatorResult<R>,
+    ) -> CoordinatorResult<R> {
+        let mut active = self.active.borrow_mut();
+        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
+        self.catch_panic(|| work(active))?
+    }
+
+    /// Calls the state machine, unless it has panicked since it was loaded.
+    fn catch_panic<R>(&self, call: impl FnOnce() -> R) -> CoordinatorResult<R> {
+        if self.has_panicked.get() {
+            return Err(Unavailable::NotCoordinator);
+        }
+        let Ok(result) = catch_unwind(AssertUnwindSafe(call)) else {
+            self.on_panic();
+            return Err(Unavailable::NotCoordinator);
+        };
+        Ok(result)
+    }
+
+    fn on_panic(&self) {
+        let partition = format!("{}-{}", S::TOPIC, self.id.index);
+        tracing::error!(%partition, "the {} coordinator has panicked, and reloads its log", S::NOUN);
+        self.has_panicked.set(true);
+        self.load_state.set(LoadState::Failed);
+        self.wakeup.notify_one();
     }
 
     /// Checks that the log accepts writes, and pauses the timers if it does not.
@@ -189,21 +225,23 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         &self,
         step: impl FnOnce(&mut S, Token, Now) -> Effects<S>,
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<S::Reply>>> {
-        let mut active = self.active.borrow_mut();
-        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        self.check_writable_or_pause()?;
-        let now = self.log.now();
-        active.state.on_metadata(&self.log.metadata());
-        self.resume_timers(&mut active.state, now);
-        let token = Token(active.next_token);
-        active.next_token += 1;
-        let (reply_tx, reply_rx) = oneshot::channel();
-        active.waiters.insert(token, reply_tx);
-        self.warn_if_memory_is_low(active, now);
-        active.state.on_retained_memory(self.retained_memory.used(), self.retained_memory.total());
-        let effects = step(&mut active.state, token, now);
-        self.execute(active, effects);
-        Ok(reply_rx)
+        self.with_active(|active| {
+            self.check_writable_or_pause()?;
+            let now = self.log.now();
+            active.state.on_metadata(&self.log.metadata());
+            self.resume_timers(&mut active.state, now);
+            let token = Token(active.next_token);
+            active.next_token += 1;
+            let (reply_tx, reply_rx) = oneshot::channel();
+            active.waiters.insert(token, reply_tx);
+            self.warn_if_memory_is_low(active, now);
+            active
+                .state
+                .on_retained_memory(self.retained_memory.used(), self.retained_memory.total());
+            let effects = step(&mut active.state, token, now);
+            self.execute(active, effects);
+            Ok(reply_rx)
+        })
     }
 
     /// Applies a transaction marker to the state and appends it. Completes once it is committed.
@@ -212,30 +250,30 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         marker: BytesMut,
         apply: impl FnOnce(&mut S),
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<()>>> {
-        let mut active = self.active.borrow_mut();
-        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        self.check_writable_or_pause()?;
-        apply(&mut active.state);
-        let committed = self.log.append(marker);
-        let (sender, receiver) = oneshot::channel();
-        let send = Box::new(move |result| {
-            let _ = sender.send(result);
-        });
-        self.queue_reply(active, Some(committed), send);
-        Ok(receiver)
+        self.with_active(|active| {
+            self.check_writable_or_pause()?;
+            apply(&mut active.state);
+            let committed = self.log.append(marker);
+            let (sender, receiver) = oneshot::channel();
+            let send = Box::new(move |result| {
+                let _ = sender.send(result);
+            });
+            self.queue_reply(active, Some(committed), send);
+            Ok(receiver)
+        })
     }
 
     /// Runs an operation that writes no records and so needs no commit, such as a read or a heartbeat.
     pub(crate) fn read<R>(&self, operation: impl FnOnce(&mut S) -> R) -> CoordinatorResult<R> {
-        let mut active = self.active.borrow_mut();
-        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        let previous_deadline = active.state.deadline();
-        active.state.on_metadata(&self.log.metadata());
-        let result = operation(&mut active.state);
-        if active.state.deadline() != previous_deadline {
-            self.wakeup.notify_one();
-        }
-        Ok(result)
+        self.with_active(|active| {
+            let previous_deadline = active.state.deadline();
+            active.state.on_metadata(&self.log.metadata());
+            let result = operation(&mut active.state);
+            if active.state.deadline() != previous_deadline {
+                self.wakeup.notify_one();
+            }
+            Ok(result)
+        })
     }
 
     /// Completes at once if `is_stable` holds, and otherwise when all pending writes are committed.
@@ -243,20 +281,20 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         &self,
         is_stable: impl FnOnce(&S) -> bool,
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<()>>> {
-        let mut active = self.active.borrow_mut();
-        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        let (reply_tx, reply_rx) = oneshot::channel();
-        let send: Box<dyn FnOnce(CoordinatorResult<()>)> =
-            Box::new(move |committed: CoordinatorResult<()>| {
-                // The caller may have stopped waiting.
-                let _ = reply_tx.send(committed);
-            });
-        if is_stable(&active.state) {
-            send(Ok(()));
-        } else {
-            self.queue_reply(active, None, send);
-        }
-        Ok(reply_rx)
+        self.with_active(|active| {
+            let (reply_tx, reply_rx) = oneshot::channel();
+            let send: Box<dyn FnOnce(CoordinatorResult<()>)> =
+                Box::new(move |committed: CoordinatorResult<()>| {
+                    // The caller may have stopped waiting.
+                    let _ = reply_tx.send(committed);
+                });
+            if is_stable(&active.state) {
+                send(Ok(()));
+            } else {
+                self.queue_reply(active, None, send);
+            }
+            Ok(reply_rx)
+        })
     }
 
     /// Queues deleted topics until the log accepts writes.
@@ -264,7 +302,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.deleted_topics.borrow_mut().extend_from_slice(topics);
         if let Some(active) = &mut *self.active.borrow_mut() {
             // The offsets of a hidden or undeleted topic become due for a move.
-            active.state.on_metadata(&self.log.metadata());
+            let _ = self.catch_panic(|| active.state.on_metadata(&self.log.metadata()));
         }
         self.wakeup.notify_one();
     }
@@ -371,7 +409,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 Ok(()) => {
                     let pending = self.active.borrow_mut().as_mut().and_then(|active| {
                         if has_records {
-                            active.state.on_committed();
+                            let _ = self.catch_panic(|| active.state.on_committed());
                         }
                         active.pending_replies.release_spare();
                         active.pending_replies.pop_front()
@@ -404,17 +442,36 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     /// Loads the state and runs its timers. Starts over after a failure.
     async fn run(self: Rc<Self>) {
         while !self.closed.get() {
-            let is_active = self.active.borrow().is_some();
-            let loaded = if is_active { Ok(()) } else { self.load().await };
-            match loaded {
-                Ok(()) if self.closed.get() => return,
-                Ok(()) => self.run_timers().await,
-                Err(error) => {
-                    let partition = format!("{}-{}", S::TOPIC, self.id.index);
-                    tracing::error!(%partition, error, "cannot load {}s", S::NOUN);
+            if AssertUnwindSafe(self.serve()).catch_unwind().await.is_err() {
+                self.on_panic();
+            }
+            if self.has_panicked.get() {
+                // The next replay must see the appends that are under way.
+                while self.has_pending_replies() {
+                    self.log.clock().sleep(RETRY_BACKOFF).await;
                 }
+                self.unload();
+                self.has_panicked.set(false);
             }
             self.log.clock().sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    fn has_pending_replies(&self) -> bool {
+        self.active.borrow().as_ref().is_some_and(|active| !active.pending_replies.is_empty())
+    }
+
+    /// Returns when the state cannot be loaded, or can no longer be used.
+    async fn serve(self: &Rc<Self>) {
+        let is_active = self.active.borrow().is_some();
+        let loaded = if is_active { Ok(()) } else { self.load().await };
+        match loaded {
+            Ok(()) if self.closed.get() => {}
+            Ok(()) => self.run_timers().await,
+            Err(error) => {
+                let partition = format!("{}-{}", S::TOPIC, self.id.index);
+                tracing::error!(%partition, error, "cannot load {}s", S::NOUN);
+            }
         }
     }
 
@@ -473,7 +530,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let clock = self.log.clock();
         let expiry_interval = || S::expiry_interval(&self.log.metadata().settings.broker);
         let mut expire_at = self.log.now().after(expiry_interval());
-        loop {
+        while !self.has_panicked.get() {
             let deadline = match &*self.active.borrow() {
                 Some(active) => active.state.deadline(),
                 None => return,
@@ -498,7 +555,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 continue;
             }
             let mut active = self.active.borrow_mut();
-            let Some(active) = active.as_mut() else { return };
+            let Some(active) = active.as_mut().filter(|_| !self.has_panicked.get()) else { return };
             active.state.on_metadata(&self.log.metadata());
             self.resume_timers(&mut active.state, now);
             let deleted_topics = self.deleted_topics.take();

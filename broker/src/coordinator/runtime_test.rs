@@ -93,6 +93,7 @@ impl CoordinatorShard for Counter {
     }
 
     fn on_tick(&mut self, _: Now) -> Effects<Self> {
+        assert!(self.count >= 0, "the count is damaged");
         let token = self.waiting.take().map(|(token, _)| token);
         self.effects(token, false)
     }
@@ -338,5 +339,36 @@ fn closing_fails_pending_requests_and_frees_the_memory() {
         it.sleep(2 * RETRY_BACKOFF).await;
         assert!(it.count().is_err() && it.actions.borrow().is_empty());
         assert_eq!(it.memory.used(), 0);
+    });
+}
+
+#[test]
+fn a_panic_in_a_step_reloads_the_state_after_the_earlier_writes() {
+    with_runtime(0, async |fixture| {
+        let mut earlier = fixture.send(Request::Increment);
+        let failed = fixture.runtime.step(|counter, _, _| {
+            counter.count = 100;
+            panic!("the step is half done")
+        });
+        assert_eq!(failed.err(), Some(Unavailable::NotCoordinator));
+        fixture.sleep(10 * SECOND).await;
+        assert_eq!(fixture.count(), Err(Unavailable::NotCoordinator));
+        fixture.log.commit_next();
+        fixture.sleep(3 * SECOND).await;
+        assert_eq!(earlier.try_recv(), Ok(Ok(1)));
+        assert_eq!(fixture.count(), Ok(1));
+    });
+}
+
+#[test]
+fn timers_run_again_after_one_has_panicked() {
+    with_runtime(0, async |fixture| {
+        let mut first = fixture.send(Request::WaitFor(SECOND));
+        fixture.runtime.read(|counter| counter.count = -1).unwrap();
+        fixture.sleep(3 * SECOND).await;
+        assert_eq!(first.try_recv(), Ok(Err(Unavailable::NotCoordinator)));
+        let mut second = fixture.send(Request::WaitFor(SECOND));
+        fixture.sleep(2 * SECOND).await;
+        assert_eq!(second.try_recv(), Ok(Ok(0)));
     });
 }
