@@ -17,9 +17,11 @@ mod write;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use wire::ErrorCode;
 use world::tasks::{PeriodicYield, spawn_local};
 
@@ -178,7 +180,11 @@ impl Admission {
         let mut turns = PeriodicYield::every(WRITES_PER_TURN);
         let next = || self.queues.borrow_mut().get_mut(&key)?.pop_front();
         while let Some((mut write, _reservation)) = next() {
-            let result = self.check(key.0, &mut write).await;
+            // The later writes would otherwise wait forever after a panic.
+            let checked = AssertUnwindSafe(self.check(key.0, &mut write)).catch_unwind().await;
+            let result = checked.unwrap_or_else(|_| {
+                Err(AppendRejection::Unvalidated("a check has panicked".to_owned()))
+            });
             self.finish(key.0, write, result);
             // Remove an empty queue before yielding. Otherwise a new connection that reuses the
             // `Source` address could find the old connection's queue.

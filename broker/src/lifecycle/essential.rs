@@ -1,8 +1,9 @@
 //! The tasks without which a broker cannot serve. If one panics, the broker exits, so that other
 //! brokers take over its partitions. Any other panic ends only its task, such as one connection.
-//! That includes the coordinators, or the state of one group could end every broker that loads it.
+//! Coordinators, compaction and the checks of records recover from their panics, or one group or
+//! record could end every broker that has it.
 
-use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -29,11 +30,20 @@ impl EssentialTasks {
     }
 
     /// Runs a task. Its panic is passed on.
-    pub(crate) async fn run(self, task: LocalFuture<()>) {
-        if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+    pub(crate) async fn run<T>(self, task: LocalFuture<T>) -> T {
+        self.pass_on(AssertUnwindSafe(task).catch_unwind().await)
+    }
+
+    /// Runs an essential part of any task. Its panic is passed on.
+    pub(crate) fn call<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.pass_on(catch_unwind(AssertUnwindSafe(work)))
+    }
+
+    fn pass_on<T>(&self, result: std::thread::Result<T>) -> T {
+        result.unwrap_or_else(|panic| {
             self.has_panicked.send(true);
-            resume_unwind(panic);
-        }
+            resume_unwind(panic)
+        })
     }
 
     pub(crate) fn has_panicked(&self) -> bool {

@@ -14,7 +14,6 @@ use world::watch;
 use super::proposal::Types;
 use super::transport::broker_id_of;
 use super::{Core, ELECTION_TIMEOUT_MS};
-use crate::lifecycle::PANIC_MESSAGE;
 
 /// How often to check whether contact with the leader has timed out.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -74,7 +73,7 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
     let first = Leadership::read(core, &metrics.borrow_watched());
     let (sender, receiver) = watch::channel(first);
     let core = core.clone();
-    core.clone().spawn_essential(async move {
+    Core::spawn(async move {
         loop {
             tokio::select! {
                 biased;
@@ -97,11 +96,7 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
             sender.send(next);
         }
         // openraft has stopped or its disk has failed, so the current leader is unknown here.
-        let mut last = Leadership::read(&core, &metrics.borrow_watched());
-        // openraft records every end but a panic.
-        if metrics.borrow_watched().running_state.is_ok() {
-            last.failure.get_or_insert_with(|| PANIC_MESSAGE.into());
-        }
+        let last = Leadership::read(&core, &metrics.borrow_watched());
         sender.send(Leadership { leader: None, is_active: false, ..last });
     });
     receiver

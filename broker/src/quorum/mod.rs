@@ -65,7 +65,7 @@ use openraft::{AsyncRuntime, Config, Raft, ReadPolicy, SnapshotPolicy};
 use tokio::sync::Notify;
 use world::{World, watch};
 
-use crate::lifecycle::{EssentialTasks, Lifecycle, NotReadyReason};
+use crate::lifecycle::{Lifecycle, NotReadyReason};
 use crate::metadata::{CommitError, Publisher};
 use crate::peer::PeerConnector;
 
@@ -141,7 +141,6 @@ struct Core {
     lineage_store: Rc<LineageStore>,
     /// Reports a lost quorum through the readiness check.
     not_ready: NotReadyReason,
-    essential: EssentialTasks,
     /// When this node last heard from a leader.
     last_leader_contact_at: Rc<Cell<Option<Duration>>>,
     /// The leader that other nodes report, while this node has no contact with one.
@@ -210,13 +209,15 @@ impl Core {
         }
     }
 
+    /// Spawns an essential task.
     fn spawn(future: impl Future<Output = ()> + 'static) {
         // The task ends with the process or the quorum.
         drop(Runtime::spawn(future));
     }
 
-    fn spawn_essential(&self, future: impl Future<Output = ()> + 'static) {
-        Self::spawn(self.essential.clone().run(Box::pin(future)));
+    /// Spawns a task whose panic fails only its request.
+    fn spawn_request(future: impl Future<Output = ()> + 'static) {
+        runtime::ESSENTIAL.sync_scope(None, || Self::spawn(future));
     }
 }
 
@@ -262,6 +263,7 @@ impl Quorum {
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
         let seed = world.rng.next_u64("quorum");
         let opening = Self::open_seeded(world, peers, identity, dir, publisher, lifecycle);
+        let opening = runtime::ESSENTIAL.scope(Some(lifecycle.essential.clone()), opening);
         Box::pin(Runtime::scope(seed, opening)).await
     }
 
@@ -304,7 +306,6 @@ impl Quorum {
             publisher,
             lineage_store,
             not_ready: lifecycle.not_ready.clone(),
-            essential: lifecycle.essential.clone(),
             last_leader_contact_at: Rc::default(),
             observed_leader: Rc::default(),
             leadership_changed: Rc::default(),
@@ -317,7 +318,7 @@ impl Quorum {
         // These run on every node, because any node may become a voter and the leader.
         Core::spawn(voters::complete_changes(core.clone()));
         Core::spawn(lineage::watch(core.clone()));
-        core.spawn_essential(observer::observe(core.clone()));
+        Core::spawn(observer::observe(core.clone()));
         let quorum = Self { core, leaderships };
         let quorum_ref = serve::start(quorum.clone());
         Core::spawn(quorum.core.clone().snapshot_on_downgrade(downgraded));
@@ -445,8 +446,7 @@ impl Quorum {
     /// Shuts down this node's Raft instance.
     async fn stop(&self) {
         self.core.log.writer().close();
-        if self.core.raft.shutdown().await.is_err() {
-            tracing::error!("the quorum task panicked");
-        }
+        // A panic is reported as that of an essential task.
+        let _ = self.core.raft.shutdown().await;
     }
 }

@@ -1,9 +1,9 @@
 //! openraft's async runtime: single-threaded tokio, with the watch channel of the `world` crate,
 //! which abstracts I/O and time so that the broker can run in a deterministic simulation.
 //!
-//! It differs from openraft-rt-tokio only in the watch channel, because tokio's wakes its receivers
-//! in an order that cannot be seeded. Random numbers come from openraft's wrapper, which has a seed
-//! per task.
+//! It differs from openraft-rt-tokio in the watch channel, because tokio's wakes its receivers
+//! in an order that cannot be seeded, and in that it notices the panics of tasks. Random numbers
+//! come from openraft's wrapper, which has a seed per task.
 
 use std::future::Future;
 use std::sync::RwLockReadGuard;
@@ -11,6 +11,13 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend, watch};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
+
+use crate::lifecycle::EssentialTasks;
+
+tokio::task_local! {
+    /// While this is `Some`, new tasks are essential, and so are those that they spawn.
+    pub(super) static ESSENTIAL: Option<EssentialTasks>;
+}
 
 /// Provides timers and tasks from the current tokio runtime, real or simulated.
 #[derive(Debug)]
@@ -34,7 +41,11 @@ impl AsyncRuntime for WorldRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        let Ok(Some(essential)) = ESSENTIAL.try_with(Clone::clone) else {
+            return TokioRuntime::spawn(future);
+        };
+        let task = essential.clone().run(Box::pin(future));
+        TokioRuntime::spawn(ESSENTIAL.scope(Some(essential), task))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -83,14 +83,14 @@ impl QuorumRef {
 #[expect(clippy::disallowed_methods, reason = "bounded by the requests in flight (ADR 0006)")]
 pub(super) fn start(quorum: Quorum) -> QuorumRef {
     let (messages, mut inbox) = mpsc::unbounded_channel();
-    quorum.core.clone().spawn_essential(async move {
+    Core::spawn(async move {
         while let Some(message) = inbox.recv().await {
             match message {
                 Message::Peer(request, reply_tx) => {
                     let core = quorum.core.clone();
                     // Handlers start in arrival order. They run as tasks, because many responses
                     // wait for a sync.
-                    Core::spawn(async move {
+                    Core::spawn_request(async move {
                         // The caller may have dropped the receiver.
                         let _ = reply_tx.send(handle_request(&core, request).await);
                     });
@@ -101,7 +101,7 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
                 }
                 Message::Change(change, reply_tx) => {
                     let quorum = quorum.clone();
-                    Core::spawn(async move {
+                    Core::spawn_request(async move {
                         if change.removes(quorum.node()) {
                             // A leader does not remove itself. The caller retries with the new
                             // leader.
@@ -114,7 +114,7 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
                 Message::TransferLeadership(reply_tx) => {
                     let quorum = quorum.clone();
                     // Keep handling other voters' messages, which the transfer needs.
-                    Core::spawn(async move {
+                    Core::spawn_request(async move {
                         quorum.transfer_leadership().await;
                         let _ = reply_tx.send(());
                     });

@@ -188,7 +188,10 @@ impl ReplicaManager {
         self.early_rejections.borrow_mut().remove(&id);
         if let Some(offline) = self.offline.borrow_mut().remove(&id) {
             let replicas = Rc::clone(self);
-            spawn_local(async move { replicas.set_aside(offline.partition_dir).await });
+            self.node
+                .lifecycle
+                .essential
+                .spawn(async move { replicas.set_aside(offline.partition_dir).await });
         }
         let Some(partition) = self.partitions.borrow_mut().remove(&id) else { return };
         self.notify(|listener| listener.on_removed(&partition));
@@ -212,7 +215,7 @@ impl ReplicaManager {
         } else {
             self.release_topic_metrics(&partition.borrow().name().topic);
         }
-        spawn_local(async move {
+        self.node.lifecycle.essential.spawn(async move {
             let _scheduled = replicas.logs.storage.schedule_deletion(job.bytes());
             // Wait for jobs that use the directory. A flush would treat a missing directory as a
             // disk failure, and a removal must not touch the files of the next log with this name.

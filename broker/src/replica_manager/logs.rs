@@ -16,7 +16,7 @@ use storage::{
     Checkpoint, DiscoveredPartition, FlushError, FlushJob, FlushReceipt, OpenError, PartitionLog,
     RecoveryReport, RemoveJob,
 };
-use world::tasks::{Pool, blocking, spawn_local};
+use world::tasks::{Pool, blocking};
 
 use super::ReplicaManager;
 use crate::ids::PartitionId;
@@ -302,7 +302,7 @@ impl ReplicaManager {
         // Prevent the directory from being opened before it is moved.
         self.logs.block_dir(&offline.partition_dir.partition);
         let replicas = Rc::clone(self);
-        spawn_local(async move {
+        self.node.lifecycle.essential.spawn(async move {
             replicas.set_aside(offline.partition_dir).await;
             replicas.open_if_needed(id);
         });
@@ -325,7 +325,7 @@ impl ReplicaManager {
     ) {
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
         let name = partition.borrow().name().clone();
-        spawn_local(async move {
+        self.node.lifecycle.essential.spawn(async move {
             let storage = &replicas.logs.storage;
             let _scheduled = storage.schedule_deletion(job.bytes());
             tokio::select! {

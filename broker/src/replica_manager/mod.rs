@@ -244,7 +244,8 @@ impl ReplicaManager {
                 return;
             }
         };
-        if partition.borrow_mut().append(batch, origin, acks, now, reply_tx) {
+        let append = || partition.borrow_mut().append(batch, origin, acks, now, reply_tx);
+        if self.node.lifecycle.essential.call(append) {
             self.pending_writes.borrow_mut().push(partition);
             self.writes_due.notify_one();
         }

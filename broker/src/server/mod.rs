@@ -148,7 +148,9 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
     async move {
         tokio::select! {
             biased;
-            reason = quorum_failed(leaderships) => reason,
+            reason = quorum_failed(leaderships) => {
+                if essential.has_panicked() { PANIC_MESSAGE.to_owned() } else { reason }
+            }
             reason = failure.wait() => {
                 if let Some(logs) = logs.upgrade() {
                     logs.mark_unclean_if_disk_failed();

@@ -325,7 +325,9 @@ async fn join_cluster(
     logs.log_dir.record_boot_id();
     logs.log_dir.clear_damage_markers();
     node.lifecycle.essential.spawn(journal::start(Arc::clone(logs)).await);
-    spawn_local(run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints)));
+    node.lifecycle
+        .essential
+        .spawn(run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints)));
     broker_lifecycle.set_ready_to_unfence();
     node.lifecycle.essential.spawn(run_heartbeats(
         Arc::clone(broker_lifecycle),

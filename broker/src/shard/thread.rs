@@ -137,11 +137,11 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     essential.spawn(Rc::clone(replicas).run_writer());
     essential.spawn(Rc::clone(replicas).run_periodic_flush());
     essential.spawn(Rc::clone(replicas).run_journal_syncs());
-    spawn_local(Rc::clone(replicas).run_writeback());
+    essential.spawn(Rc::clone(replicas).run_writeback());
     essential.spawn(Rc::clone(replicas).run_housekeeping());
-    spawn_local(Rc::clone(replicas).checkpoint_by_bytes());
-    spawn_local(Rc::clone(replicas).expire_read_caches());
-    spawn_local(Rc::clone(replicas).run_log_cleaner());
+    essential.spawn(Rc::clone(replicas).checkpoint_by_bytes());
+    essential.spawn(Rc::clone(replicas).expire_read_caches());
+    essential.spawn(Rc::clone(replicas).run_log_cleaner());
     spawn_local(Rc::clone(replicas).verify_logs());
     essential.spawn(replication::run_isr_updates(
         Rc::clone(replicas),
@@ -151,7 +151,7 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
         Rc::clone(replicas),
         ControllerChannel::new(controller),
     ));
-    spawn_local(tier::run_remote_tasks(Rc::clone(&shard.remote_log)));
+    essential.spawn(tier::run_remote_tasks(Rc::clone(&shard.remote_log)));
     spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
     spawn_local(share::load_unattended(Rc::clone(&shard.share)));
     essential.spawn(Rc::clone(replicas).apply_metadata(state));
@@ -169,7 +169,7 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
                 Arc::clone(&shard.remote_log.tiers),
             ));
         }
-        spawn_local(tier::reclaim_space(
+        essential.spawn(tier::reclaim_space(
             Rc::clone(replicas),
             Arc::clone(&shard.remote_log.tiers),
             Rc::clone(&shard.channel),

@@ -17,7 +17,6 @@ use engine::LeaderEpoch;
 use engine::log::Producers;
 use engine::metadata::is_epoch_skip;
 use engine::tier::{Manifest, ManifestPointer};
-use world::tasks::spawn_local;
 
 use super::manifest_draft::{LogSnapshot, ManifestDraft, RemoteTaskError};
 use super::read::RemoteReadError;
@@ -38,8 +37,9 @@ pub(crate) fn reset_to_remote_end(manager: &Rc<RemoteLogManager>, partition: &Pa
     if !partition.borrow_mut().try_claim_remote_check() {
         return;
     }
+    let essential = &manager.replicas.node.lifecycle.essential;
     let (manager, partition) = (Rc::clone(manager), Rc::clone(partition));
-    spawn_local(async move {
+    essential.spawn(async move {
         let mut warned = false;
         while partition.borrow_mut().continue_remote_check() {
             match try_reset(&manager, &partition).await {

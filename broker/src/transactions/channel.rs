@@ -5,11 +5,13 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::time::Duration;
 
 use engine::BrokerId;
 use engine::capacity::ReleaseSpare;
+use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use wire::{ErrorCode, Request};
 use world::tasks::spawn_local;
@@ -122,7 +124,9 @@ async fn drain<T: Batched>(destination: Rc<RefCell<Destination<T>>>, peer: Peer)
         if items.is_empty() {
             break;
         }
-        let Some(codes) = T::send(&peer, items).await else { continue };
+        // A panic must not use up this connection's slot.
+        let sent = AssertUnwindSafe(T::send(&peer, items)).catch_unwind().await;
+        let Ok(Some(codes)) = sent else { continue };
         for (caller, code) in callers.into_iter().zip(codes) {
             let _ = caller.send(code);
         }

@@ -27,7 +27,7 @@ async fn batches(peer: &mut crate::harness::TestClient, end: i64) -> Vec<i64> {
 }
 
 /// Waits until fewer than `limit` batches remain below `end`, and returns their offsets.
-async fn wait_until_compacted(
+pub(super) async fn wait_until_compacted(
     peer: &mut crate::harness::TestClient,
     end: i64,
     limit: usize,

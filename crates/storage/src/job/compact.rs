@@ -14,6 +14,7 @@
 //! been removed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::{io, mem};
 
@@ -108,11 +109,11 @@ impl CompactJob {
     pub fn step(&mut self) -> Result<Option<SegmentReplacement>, CompactError> {
         let (mut cleaner, end_offset) = match self.state.take() {
             Some(state) => state,
-            None => self.begin()?,
+            None => self.catch_panic(Self::begin)?,
         };
         let Some(group) = self.next_group() else { return Ok(None) };
         let base = group[0].base;
-        let result = self.write_group(&group, &mut cleaner);
+        let result = self.catch_panic(|job| job.write_group(&group, &mut cleaner));
         if result.is_err() {
             // Free the space, because the disk may be full.
             for kind in [name::LOG, name::INDEX, name::TIME_INDEX] {
@@ -136,6 +137,18 @@ impl CompactJob {
             bytes,
             cleaned_offset,
         }))
+    }
+
+    /// Runs work that parses records and leaves the log unchanged. One record could make it panic
+    /// on every replica, so that fails only the pass.
+    fn catch_panic<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, CompactError>,
+    ) -> Result<T, CompactError> {
+        catch_unwind(AssertUnwindSafe(|| work(self))).unwrap_or_else(|_| {
+            let source = io::Error::other("compaction has panicked");
+            Err(CompactError::Write { path: self.rewriter.dir.to_path_buf(), source })
+        })
     }
 
     fn begin(&mut self) -> Result<(CleanerPass, Offset), CompactError> {
