@@ -152,6 +152,7 @@ fn small_reads_do_not_interrupt_a_pending_send() {
         for _ in 0..100 {
             ctx.fixture.read(0, 1).unwrap();
         }
+        assert!(range(&mut ctx.fixture, 6, 9, 1 << 20).is_none(), "other spans are dropped");
         let len = pending.remaining();
         assert_eq!(ctx.send(pending).await.unwrap().len(), len);
     });

@@ -27,6 +27,8 @@ pub struct FileRange {
     file: Arc<CachedFile>,
     cache: Arc<ReadCache>,
     swap_snapshot: SwapSnapshot,
+    /// See [`ReadCache::begin_send`].
+    _send: Arc<Range<u64>>,
     bytes: Range<u64>,
     next_offset: Offset,
     /// A regular read of the same batches, used if the zero-copy send cannot continue.
@@ -81,6 +83,7 @@ impl FileRead {
             file: part.cache.cache_file(file, &self.file_budget)?,
             cache: Arc::clone(&part.cache),
             swap_snapshot: self.swap_snapshot.clone(),
+            _send: part.cache.begin_send(run.bytes.clone()),
             bytes: run.bytes,
             next_offset: run.offsets.end,
         })

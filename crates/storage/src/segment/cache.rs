@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use engine::Offset;
 use wire::record::Header;
@@ -61,6 +61,12 @@ pub(crate) struct Span {
     is_old: bool,
 }
 
+impl Span {
+    fn overlaps(&self, bytes: &Range<u64>) -> bool {
+        self.bytes.start < bytes.end && bytes.start < self.bytes.end
+    }
+}
+
 /// The cache of one segment, shared with its read jobs. Truncation and compaction replace the cache
 /// along with the segment.
 #[derive(Default)]
@@ -76,6 +82,8 @@ struct State {
     /// The checks for evicted pages that no reads or sends have justified, times
     /// [`BYTES_PER_CHECK`].
     check_debt: u64,
+    /// The bytes of the zero-copy sends that may still be pending.
+    sends: Vec<Weak<Range<u64>>>,
 }
 
 impl State {
@@ -261,13 +269,25 @@ impl ReadCache {
         let mut state = self.state();
         state.check_debt =
             (state.check_debt + BYTES_PER_CHECK).saturating_sub(bytes.end - bytes.start);
-        // Without its spans, a pending send would be loaded into memory.
-        let is_sending = state.file.as_ref().is_some_and(|file| Arc::strong_count(file) > 1);
-        if state.check_debt >= EXCESS_CHECKS_MAX * BYTES_PER_CHECK && !is_sending {
-            state.check_debt = 0;
-            drop(state);
-            self.invalidate(&reach(bytes));
+        if state.check_debt < EXCESS_CHECKS_MAX * BYTES_PER_CHECK {
+            return;
         }
+        state.check_debt = 0;
+        // Without its spans, a pending send would be loaded into memory.
+        let sends: Vec<_> = state.sends.iter().filter_map(Weak::upgrade).collect();
+        let reach = reach(bytes);
+        state
+            .spans
+            .retain(|span| !span.overlaps(&reach) || sends.iter().any(|it| span.overlaps(it)));
+    }
+
+    /// Keeps small reads from dropping the spans of `bytes`, until the result is dropped.
+    pub(crate) fn begin_send(&self, bytes: Range<u64>) -> Arc<Range<u64>> {
+        let send = Arc::new(bytes);
+        let sends = &mut self.state().sends;
+        sends.retain(|it| it.strong_count() > 0);
+        sends.push(Arc::downgrade(&send));
+        send
     }
 
     /// Records a zero-copy send, which makes the spans worth their checks.
@@ -311,7 +331,7 @@ impl ReadCache {
 
     /// Drops the spans that overlap `bytes`, because they may be loaded from the disk again.
     pub(crate) fn invalidate(&self, bytes: &Range<u64>) {
-        self.state().spans.retain(|it| it.bytes.end <= bytes.start || it.bytes.start >= bytes.end);
+        self.state().spans.retain(|it| !it.overlaps(bytes));
     }
 
     /// Releases the file, and drops the spans that existed at the previous call.
@@ -319,6 +339,8 @@ impl ReadCache {
         let mut state = self.state();
         state.spans.retain_mut(|span| !std::mem::replace(&mut span.is_old, true));
         state.spans.shrink_to_fit();
+        state.sends.retain(|it| it.strong_count() > 0);
+        state.sends.shrink_to_fit();
         state.file = None;
     }
 }
