@@ -724,7 +724,9 @@ impl Inner {
         for invalid in &entry.record_errors {
             if let Ok(index) = usize::try_from(invalid.batch_index)
                 && let Some(record) = records.get(index)
-                && let Err(error) = check(invalid.batch_index_error_message.as_ref())
+                && let Err(error) = check(
+                    invalid.batch_index_error_message.as_ref().or(entry.error_message.as_ref()),
+                )
             {
                 record.rejection.get_or_init(|| Box::new(error));
             }

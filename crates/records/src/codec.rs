@@ -369,8 +369,8 @@ struct Validation {
     origin: SubjectOrigin,
 }
 
-/// Reads a topic's schema settings for keys and values. Returns the defaults if the brokers refuse
-/// to describe it.
+/// Reads a topic's schema settings for keys and values. Returns the defaults if the topic does not
+/// exist, or the user may not describe it.
 async fn validation(admin: &Admin, topic: &str) -> Result<[Validation; 2], Error> {
     let settings = match admin.encoding_settings(topic).await {
         Err(error)

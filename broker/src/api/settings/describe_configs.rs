@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::admin::MIRRORED_TAG;
+use client::admin::{ENCODING_TAG, MIRRORED_TAG};
 use client::mirror_source::FORMER_LINK_TAG;
 use config::{ConfigDescription, Settings};
 use engine::metadata::{Resource, check_topic_name};
@@ -51,7 +51,9 @@ pub(crate) async fn handle(
                 let mut settings: Vec<_> =
                     settings.into_iter().map(|it| describe_setting(it, options)).collect();
                 // Earlier versions have no tagged fields.
-                if ctx.version >= DescribeConfigsResponse::FLEXIBLE_FROM {
+                if ctx.version >= DescribeConfigsResponse::FLEXIBLE_FROM
+                    && !has_tag(&requested.unknown, ENCODING_TAG)
+                {
                     mark_mirrored(&state, &requested, &mut settings);
                 }
                 settings
