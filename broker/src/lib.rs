@@ -4,6 +4,8 @@
 //! and `cargo xtask tidy` enforces them. `crates/engine` has the protocol logic; this crate does
 //! the I/O.
 
+#![expect(clippy::disallowed_macros, reason = "for a task-local; `tidy` rejects thread-locals")]
+
 mod admission;
 mod api;
 mod controller;

@@ -17,7 +17,7 @@ mod write;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -121,7 +121,9 @@ impl Admission {
     /// Runs the stages without waiting. Returns `None` if one of them has to wait.
     fn check_now(&self, id: PartitionId, write: &mut Write) -> Option<Result<(), AppendRejection>> {
         if let Write::Batch(batch) = write {
-            match self.validator.check_now(id, &mut batch.produced.batch, &batch.connection) {
+            let check =
+                || self.validator.check_now(id, &mut batch.produced.batch, &batch.connection);
+            match catch_unwind(AssertUnwindSafe(check)).unwrap_or_else(|_| Err(check_panicked())) {
                 Ok(progress) => batch.progress = progress,
                 Err(error) => return Some(Err(error)),
             }
@@ -136,13 +138,21 @@ impl Admission {
 
     async fn check(&self, id: PartitionId, write: &mut Write) -> Result<(), AppendRejection> {
         if let Write::Batch(batch) = write {
+            let first_expected = batch.produced.first_expected();
             let checked = self.validator.check(
                 id,
                 &mut batch.produced.batch,
                 &batch.connection,
                 batch.progress,
             );
-            batch.progress = Progress::Valid(checked.await?);
+            let Ok(origin) = AssertUnwindSafe(checked).catch_unwind().await else {
+                // The batch may be gone, so its rejection cannot record the retry.
+                if let Some(first) = first_expected {
+                    self.replicas.expect_retry(id, &first);
+                }
+                return Err(check_panicked());
+            };
+            batch.progress = Progress::Valid(origin?);
             self.replicas.wait_for_space(id, batch.produced.batch.len(), batch.queued_at).await;
         }
         // Verify the transaction last, because the result could become stale during a later wait.
@@ -180,11 +190,7 @@ impl Admission {
         let mut turns = PeriodicYield::every(WRITES_PER_TURN);
         let next = || self.queues.borrow_mut().get_mut(&key)?.pop_front();
         while let Some((mut write, _reservation)) = next() {
-            // The later writes would otherwise wait forever after a panic.
-            let checked = AssertUnwindSafe(self.check(key.0, &mut write)).catch_unwind().await;
-            let result = checked.unwrap_or_else(|_| {
-                Err(AppendRejection::Unvalidated("a check has panicked".to_owned()))
-            });
+            let result = self.check(key.0, &mut write).await;
             self.finish(key.0, write, result);
             // Remove an empty queue before yielding. Otherwise a new connection that reuses the
             // `Source` address could find the old connection's queue.
@@ -195,4 +201,9 @@ impl Admission {
         }
         self.queues.borrow_mut().remove(&key);
     }
+}
+
+/// A panic in a check rejects only its batch.
+fn check_panicked() -> AppendRejection {
+    AppendRejection::Unvalidated("the check has panicked".to_owned())
 }

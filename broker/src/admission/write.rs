@@ -104,7 +104,7 @@ impl ProducedBatch {
     }
 
     /// The batch that the log should expect first, if it does not know the producer.
-    fn first_expected(&self) -> Option<Header> {
+    pub(super) fn first_expected(&self) -> Option<Header> {
         let header = Header::parse(&self.batch).ok()?;
         Some(if self.starts_at_zero() { Header { base_sequence: 0, ..header } } else { header })
     }

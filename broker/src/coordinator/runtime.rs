@@ -414,8 +414,10 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                         active.pending_replies.release_spare();
                         active.pending_replies.pop_front()
                     });
-                    if let Some(pending) = pending {
-                        (pending.send)(Ok(()));
+                    if let Some(pending) = pending
+                        && catch_unwind(AssertUnwindSafe(|| (pending.send)(Ok(())))).is_err()
+                    {
+                        self.on_panic();
                     }
                 }
                 Err(error) => {

@@ -306,7 +306,14 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let timeout = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
-        self.call_raft(MessageKind::Append, &rpc, timeout).await
+        match self.call_raft(MessageKind::Append, &rpc, timeout).await? {
+            // No correct peer sends this, and openraft panics on it.
+            AppendEntriesResponse::Conflict if rpc.prev_log_id.is_none() => {
+                let reason = "the peer reports a conflict before the first entry";
+                Err(RPCError::Unreachable(Unreachable::from_string(reason)))
+            }
+            response => Ok(response),
+        }
     }
 
     async fn vote(

@@ -71,6 +71,8 @@ pub(super) enum RemoteTaskError {
         .0.start, .0.end, .0.end
     )]
     OffsetGap(Range<Offset>),
+    #[error("the task has panicked")]
+    Panicked,
 }
 
 /// The state of a log at the start of a cycle.

@@ -7,10 +7,12 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use storage::{CopyJob, ReadError};
 use tokio::sync::{Semaphore, oneshot};
 use wire::ErrorCode;
@@ -198,7 +200,8 @@ impl RemoteLogManager {
                 let _share =
                     self.topic_cycles.take(id.topic, 1, || self.tiers.limits.cycles()).await;
                 let _permit = self.cycle_permits.acquire().await;
-                self.run_cycle(partition).await
+                let cycle = AssertUnwindSafe(self.run_cycle(partition));
+                cycle.catch_unwind().await.unwrap_or(Err(RemoteTaskError::Panicked))
             };
             self.with_task_state(id, |task_state| task_state.is_busy = false);
             match result {
@@ -239,7 +242,8 @@ impl RemoteLogManager {
             _ => false,
         };
         // Even a rejection may be for a retry whose first attempt was committed.
-        let is_outcome_unknown = matches!(error, RemoteTaskError::Commit(_));
+        let is_outcome_unknown =
+            matches!(error, RemoteTaskError::Commit(_) | RemoteTaskError::Panicked);
         let (error, now, grace) =
             (error.to_string(), replicas.node.now().tick, self.tiers.grace + POLL_INTERVAL);
         self.with_task_state(partition.id(), |task_state| {

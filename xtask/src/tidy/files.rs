@@ -27,6 +27,11 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
                 "start the file with a //! comment that describes it",
             ));
         }
+        // Clippy cannot allow task-locals in a crate and still reject these.
+        if source.path.starts_with("broker/src/") && source.text.contains("thread_local!") {
+            let advice = "a shard moves between threads, so use no thread-local (ADR 0007)";
+            violations.push(Violation::new(&source.path, advice));
+        }
         let (dir, file) = source.path.rsplit_once('/').unwrap_or(("", &source.path));
         let stem = file.trim_end_matches(".rs");
         if VAGUE_NAMES.contains(&stem) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use wire::ErrorCode;
 use wire::record::{BatchBuilder, Codec, NewRecord};
 use world::disk::{DirEntry, LockGuard, Space};
 use world::real::RealOptions;
@@ -180,6 +181,27 @@ fn a_panic_before_compaction_changes_the_log_fails_only_that_pass() {
         write_one_key_nine_times(&mut peer).await;
         assert_eq!(super::compaction::wait_until_compacted(&mut peer, 9, 2).await, [8]);
         assert!(!is_on.load(Ordering::SeqCst), "no pass has panicked");
+        drop(peer);
+        running.stop().await.expect("the shutdown is clean");
+    });
+}
+
+#[test]
+fn a_panic_in_a_check_rejects_the_batch_and_keeps_its_place() {
+    let is_on = Arc::new(AtomicBool::new(true));
+    let change = |world| PanicIn::Pools(&[Pool::Codecs]).inject(world, &is_on);
+    with_world(change, &[], async |running, mut peer| {
+        peer.create("orders", 1).await;
+        let batch = |sequence| {
+            let mut batch = BatchBuilder::new(Codec::Zstd).producer(7, 0, sequence);
+            batch.push(&NewRecord::new("key", "x".repeat(8 << 20), 1));
+            batch
+        };
+        let mut append = async |sequence| peer.append("orders", 0, &batch(sequence)).await;
+        assert_eq!(append(0).await.error_code, ErrorCode::NotEnoughReplicas.number());
+        is_on.store(false, Ordering::SeqCst);
+        assert_eq!(append(1).await.error_code, ErrorCode::OutOfOrderSequenceNumber.number());
+        assert_eq!(append(0).await.base_offset, 0);
         drop(peer);
         running.stop().await.expect("the shutdown is clean");
     });

@@ -53,6 +53,14 @@ pub(super) struct QueuedBatch {
     completed_txn: Option<CompletedTransaction>,
 }
 
+/// Parses a client's records. Its retries would take a panic to each next leader.
+fn reject_on_panic<T>(parse: impl FnOnce() -> Result<T, AdmitError>) -> Result<T, AdmitError> {
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(parse)).unwrap_or_else(|_| {
+        let message = "the check of this batch has panicked".to_owned();
+        Err(AdmitError::InvalidRecord { message, record_errors: Vec::new() })
+    })
+}
+
 impl PartitionLog {
     /// Validates one batch from a producer or coordinator, assigns its offsets, and queues it for
     /// the next write.
@@ -70,7 +78,8 @@ impl PartitionLog {
         now: Now,
     ) -> Result<AppendInfo, AppendError> {
         self.check_in_service()?;
-        let validated = admit::admit(&mut bytes, origin, &self.config, now.wall_ms)?;
+        let validated =
+            reject_on_panic(|| admit::admit(&mut bytes, origin, &self.config, now.wall_ms))?;
         if let SequenceCheck::Duplicate(original) = self.producers.check(&validated.header)? {
             let with_append_time = validated.append_time_ms.is_some();
             return Ok(AppendInfo {
@@ -81,7 +90,8 @@ impl PartitionLog {
             });
         }
         if origin.is_client()
-            && let Some(recompressed) = admit::recompress(&bytes, &validated, &self.config)?
+            && let Some(recompressed) =
+                reject_on_panic(|| admit::recompress(&bytes, &validated, &self.config))?
         {
             bytes = recompressed;
         }
