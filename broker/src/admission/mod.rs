@@ -190,8 +190,9 @@ impl Admission {
         let mut turns = PeriodicYield::every(WRITES_PER_TURN);
         let next = || self.queues.borrow_mut().get_mut(&key)?.pop_front();
         while let Some((mut write, _reservation)) = next() {
-            let result = self.check(key.0, &mut write).await;
-            self.finish(key.0, write, result);
+            // The later writes would otherwise wait forever after a panic.
+            let checked = AssertUnwindSafe(self.check(key.0, &mut write)).catch_unwind().await;
+            self.finish(key.0, write, checked.unwrap_or_else(|_| Err(check_panicked())));
             // Remove an empty queue before yielding. Otherwise a new connection that reuses the
             // `Source` address could find the old connection's queue.
             if self.queues.borrow()[&key].is_empty() {

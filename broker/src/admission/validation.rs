@@ -173,6 +173,8 @@ fn into_result(verdict: ValidationOutcome) -> Result<Origin, AppendRejection> {
     match verdict {
         ValidationOutcome::Append(origin) => Ok(origin),
         ValidationOutcome::Reject(error) => Err(AppendError::Rejected(error).into()),
-        ValidationOutcome::Retry(reason) => Err(AppendRejection::Unvalidated(reason)),
+        ValidationOutcome::Retry(reason) => {
+            Err(AppendRejection::Unvalidated(format!("schema registry: {reason}")))
+        }
     }
 }

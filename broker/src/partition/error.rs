@@ -60,8 +60,8 @@ pub(crate) enum AppendRejection {
     /// The transaction coordinator did not confirm that the partition is part of the transaction.
     #[error("cannot verify the transaction: {}", .0.name())]
     Unverified(ErrorCode),
-    /// The schema registry cannot validate the batch at present.
-    #[error("the schema registry cannot validate the batch: {0}")]
+    /// The batch cannot be validated at present.
+    #[error("cannot validate the batch: {0}")]
     Unvalidated(String),
     /// The cluster is a read-only copy.
     #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]

@@ -370,7 +370,7 @@ struct Validation {
 }
 
 /// Reads a topic's schema settings for keys and values. Returns the defaults if the topic does not
-/// exist, or the user may not describe it.
+/// exist, or a retry would not help, as for a user who may not describe it.
 async fn validation(admin: &Admin, topic: &str) -> Result<[Validation; 2], Error> {
     let settings = match admin.encoding_settings(topic).await {
         Err(error)

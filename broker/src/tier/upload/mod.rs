@@ -3,14 +3,15 @@
 
 pub(super) mod backlog;
 
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use engine::tier::{ObjectName, partition_prefix};
-use futures_util::TryStreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, TryStreamExt};
 use storage::{CopyJob, ReadError};
 use world::bucket::{BucketError, Upload};
 use world::clock::{Clock, LocalFuture};
@@ -62,7 +63,9 @@ impl TieredStorage {
         let work = move |bucket: &Arc<dyn world::Bucket>| -> LocalFuture<_> {
             let upload = bucket.upload(&object_key);
             Box::pin(async move {
-                let result = tiers.send_parts(id, &*upload, job).await;
+                let sent = AssertUnwindSafe(tiers.send_parts(id, &*upload, job)).catch_unwind();
+                let panicked = |_| Err(BucketError::Unavailable("the upload has panicked".into()));
+                let result = sent.await.unwrap_or_else(panicked);
                 if !matches!(result, Ok(Ok(_))) {
                     abort_upload(&*tiers.clock, &*upload).await;
                 }
