@@ -15,6 +15,9 @@ use crate::replica_manager::ReplicaManager;
 /// consumer that is catching up requests 50 times as much.
 const FILE_BYTES_PER_STEP: usize = 1 << 20;
 
+/// A disk read reserves at least this much of the budget, which limits how many one Fetch starts.
+const DISK_READ_BYTES_MIN: usize = 64 << 10;
+
 /// The partitions to read on one shard, and the progress so far.
 pub(super) struct ShardRead {
     pub(super) reads: Vec<PartitionRead>,
@@ -39,7 +42,9 @@ pub(super) fn read_on_shard(replicas: &Rc<ReplicaManager>, mut shard_read: Shard
     for request in &shard_read.reads[shard_read.results.len()..] {
         let result = read_one(replicas, request, &shard_read, now);
         let reserved = match (&result.disk_read, &result.remote_read) {
-            (Some(_), _) => shard_read.budget.min(request.max_bytes()),
+            (Some(file), _) => {
+                file.available_bytes().max(DISK_READ_BYTES_MIN).min(request.max_bytes())
+            }
             (None, Some(_)) => shard_read.remote_budget.min(request.max_bytes()),
             (None, None) => result.bytes,
         };

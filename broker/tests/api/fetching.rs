@@ -6,7 +6,7 @@ use wire::fetch::request::{FetchPartition, FetchTopic};
 use wire::record::{BatchBuilder, Batches, Codec, NewRecord};
 use wire::{FetchRequest, FetchResponse, Records};
 
-use crate::harness::{TestClient, text, with_broker};
+use crate::harness::{TestClient, text, with_broker, with_settings};
 
 const HOUR_MS: i32 = 3_600_000;
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -83,5 +83,33 @@ fn closing_a_session_does_not_wait() {
         let close =
             FetchRequest { session_id, session_epoch: -1, min_bytes: 1, ..Default::default() };
         assert_eq!(fetch_without_waiting(peer, close).await.session_id, 0);
+    });
+}
+
+#[test]
+fn small_read_from_disk_leaves_budget_for_other_partitions() {
+    const PARTITIONS: i32 = 8;
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
+    let data = dir.path().join("data");
+    let settings = [("log.dirs", data.to_str().expect("the path is UTF-8"))];
+    with_settings(&settings, async |peer| {
+        peer.create("orders", PARTITIONS).await;
+        for partition in 0..PARTITIONS {
+            peer.produce("orders", partition, &[1]).await;
+        }
+    });
+    // After a restart, no segment is open.
+    with_settings(&settings, async |peer| {
+        // As in a mirror's request, one partition may fill the response.
+        let request =
+            FetchRequest { max_bytes: 1 << 20, topics: orders(PARTITIONS), ..Default::default() };
+        let response = peer.call(request, 12).await;
+        let read: Vec<i32> = response.responses[0]
+            .partitions
+            .iter()
+            .filter(|it| it.records.as_ref().is_some_and(|records| !records.is_empty()))
+            .map(|it| it.partition_index)
+            .collect();
+        assert_eq!(read, Vec::from_iter(0..PARTITIONS));
     });
 }

@@ -75,6 +75,17 @@ impl FileRead {
         }
     }
 
+    /// Returns an upper bound of the result's size, whatever the request's byte limit is.
+    pub fn available_bytes(&self) -> usize {
+        let after_start = |part: &SegmentPart| match &part.read_from {
+            ReadFrom::Position(start) => part.size.saturating_sub(start.position),
+            ReadFrom::Index(..) => part.size,
+        };
+        // A result comes from a single segment.
+        let largest = self.parts.iter().map(after_start).max().unwrap_or(0);
+        usize::try_from(largest).unwrap_or(usize::MAX)
+    }
+
     /// Reads without blocking, if the index entry and the data are in memory. Call it on the shard.
     ///
     /// # Errors
