@@ -110,6 +110,6 @@ fn small_read_from_disk_leaves_budget_for_other_partitions() {
             .filter(|it| it.records.as_ref().is_some_and(|records| !records.is_empty()))
             .map(|it| it.partition_index)
             .collect();
-        assert_eq!(read, Vec::from_iter(0..PARTITIONS));
+        assert_eq!(read, (0..PARTITIONS).collect::<Vec<i32>>());
     });
 }
