@@ -133,6 +133,8 @@ impl LogReader<'_> {
                 remote_budget: 0,
                 at_least_one: false,
                 zero_copy_min,
+                reservations: Vec::new(),
+                disk_rounds: 0,
             };
             Some(self.read_on_owner(id, shard_read))
         });
@@ -174,6 +176,8 @@ impl LogReader<'_> {
                 remote_budget: budget / 2,
                 at_least_one: is_empty,
                 zero_copy_min,
+                reservations: Vec::new(),
+                disk_rounds: 0,
             };
             let Some(shard_results) = self.read_on_owner(id, shard_read).await else { continue };
             let first_new = results.len();
@@ -254,14 +258,12 @@ impl LogReader<'_> {
             let work = move |replicas: &Rc<ReplicaManager>| read_on_shard(replicas, shard_read);
             shard_read = self.replicas.on_owner(id, work).await?;
             if shard_read.results.len() == shard_read.reads.len() {
-                let disk_reads = shard_read.results.iter_mut().zip(&shard_read.reads).filter_map(
-                    |(result, request)| {
-                        let file = result.disk_read.take()?;
-                        Some(result.read_from_disk(self.replicas, request.id, *file))
-                    },
-                );
-                join_all(disk_reads).await;
+                shard_read.finish_disk_reads(self.replicas).await;
                 return Some(shard_read.results);
+            }
+            if shard_read.is_waiting_for_disk() {
+                shard_read.finish_disk_reads(self.replicas).await;
+                shard_read.release_reservations();
             }
             yielder.step().await;
         }

@@ -86,8 +86,9 @@ fn closing_a_session_does_not_wait() {
     });
 }
 
-#[test]
-fn small_read_from_disk_leaves_budget_for_other_partitions() {
+/// Restarts a broker, and expects one response with the few records that follow `large_batches`
+/// in each partition.
+fn assert_one_fetch_reads_every_cold_partition(large_batches: i64) {
     const PARTITIONS: i32 = 8;
     let dir = tempfile::tempdir().expect("a temporary directory is created");
     let data = dir.path().join("data");
@@ -95,21 +96,37 @@ fn small_read_from_disk_leaves_budget_for_other_partitions() {
     with_settings(&settings, async |peer| {
         peer.create("orders", PARTITIONS).await;
         for partition in 0..PARTITIONS {
-            peer.produce("orders", partition, &[1]).await;
+            for offset in 0..large_batches + 6 {
+                let size = if offset < large_batches { 300_000 } else { 10_000 };
+                let mut batch = BatchBuilder::new(Codec::None);
+                batch.push(&NewRecord::new("key", vec![b'x'; size], 1));
+                assert_eq!(peer.append("orders", partition, &batch).await.error_code, 0);
+            }
         }
     });
     // After a restart, no segment is open.
     with_settings(&settings, async |peer| {
         // As in a mirror's request, one partition may fill the response.
-        let request =
+        let mut request =
             FetchRequest { max_bytes: 1 << 20, topics: orders(PARTITIONS), ..Default::default() };
+        for partition in &mut request.topics[0].partitions {
+            partition.fetch_offset = large_batches;
+        }
         let response = peer.call(request, 12).await;
-        let read: Vec<i32> = response.responses[0]
-            .partitions
-            .iter()
-            .filter(|it| it.records.as_ref().is_some_and(|records| !records.is_empty()))
-            .map(|it| it.partition_index)
-            .collect();
-        assert_eq!(read, (0..PARTITIONS).collect::<Vec<i32>>());
+        let partitions = response.responses[0].partitions.iter();
+        let sizes: Vec<usize> =
+            partitions.map(|it| it.records.as_ref().map_or(0, Records::len)).collect();
+        let complete = sizes.iter().filter(|size| **size > 60_000).count();
+        assert_eq!(i32::try_from(complete), Ok(PARTITIONS), "{sizes:?}");
     });
+}
+
+#[test]
+fn small_read_from_disk_leaves_budget_for_other_partitions() {
+    assert_one_fetch_reads_every_cold_partition(0);
+}
+
+#[test]
+fn read_at_end_of_large_segment_leaves_budget_for_other_partitions() {
+    assert_one_fetch_reads_every_cold_partition(4);
 }
