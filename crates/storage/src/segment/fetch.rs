@@ -131,8 +131,7 @@ impl Chunk {
     fn into_bytes(self, (from, to): (u64, u64)) -> Bytes {
         let selected = self.bytes.slice(self.index(from)..self.index(to));
         let is_small = self.is_borrowed && selected.len() < SHARE_MIN_BYTES;
-        let is_mostly_unused =
-            self.bytes.len() <= SKIP_BYTES && selected.len() < self.bytes.len() / 2;
+        let is_mostly_unused = !self.is_borrowed && selected.len() < self.bytes.len() / 2;
         if is_small || is_mostly_unused { Bytes::copy_from_slice(&selected) } else { selected }
     }
 }
@@ -387,6 +386,15 @@ mod tests {
     use wire::record::{BatchBuilder, Codec, NewRecord};
 
     use super::*;
+
+    #[test]
+    fn few_records_do_not_keep_a_large_buffer() {
+        let buffer = Bytes::from(vec![7; BUFFER_BYTES]);
+        let chunk = Chunk { bytes: buffer.clone(), position: 0, is_borrowed: false };
+        let records = chunk.into_bytes((0, 1000));
+        assert!(buffer.is_unique());
+        assert_eq!(records, buffer[..1000]);
+    }
 
     #[test]
     fn a_small_fetch_reaches_its_batch_in_a_few_reads() {
