@@ -55,8 +55,7 @@ pub(crate) struct Reader {
     obstacles: BTreeMap<i32, Gap>,
     /// The partitions that were unavailable when the read started, and so got no position.
     unplaced: BTreeSet<i32>,
-    /// The size of the largest batch so far.
-    batch_bytes: usize,
+    batch_sizes: window::BatchSizes,
 }
 
 impl Reader {
@@ -84,7 +83,7 @@ impl Reader {
             unreported: Vec::new(),
             obstacles: BTreeMap::new(),
             unplaced: BTreeSet::new(),
-            batch_bytes: 0,
+            batch_sizes: window::BatchSizes::default(),
         };
         Box::pin(reader.locate()).await?;
         Ok(reader)

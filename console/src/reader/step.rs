@@ -170,7 +170,7 @@ impl Stepper<'_> {
                 *index,
                 &lane.unread,
                 self.reader.query.order,
-                self.reader.batch_bytes,
+                self.reader.batch_sizes.expected(*index),
             );
             bytes += fetch.max_bytes;
             if bytes > self.round_bytes && !wanted.is_empty() {
@@ -245,9 +245,11 @@ impl Stepper<'_> {
         deadline: Duration,
     ) -> Result<()> {
         let order = self.reader.query.order;
-        self.reader.batch_bytes =
-            batches.iter().map(|it| it.header.size).fold(self.reader.batch_bytes, usize::max);
+        for batch in &batches {
+            self.reader.batch_sizes.record_batch(fetch.partition, batch.header.size);
+        }
         let Some(covered) = lane.window.learn(fetch.offset, &batches, &lane.unread, order) else {
+            self.reader.batch_sizes.record_miss(fetch);
             return Ok(());
         };
         self.progressed_at = self.reader.now();

@@ -3,6 +3,7 @@
 //! Kafka's protocol only reads forwards. To go backwards, a fetch starts a guessed number of offsets
 //! early, and is of use only if it gets as far as the position.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use client::consumer::batches::{StoredBatch, Wanted};
@@ -13,6 +14,42 @@ const BYTES_MIN: usize = 1 << 10;
 const BYTES_MAX: usize = 1 << 20;
 /// The size of a record until one has been seen.
 const RECORD_BYTES: usize = 256;
+
+/// A batch up to this size is expected in every partition once one partition has had it.
+const COMMON_BATCH_BYTES: usize = 64 << 10;
+
+/// The batch sizes that a read has met. If one large batch were expected in every partition, a
+/// round would have room for only a few of them.
+#[derive(Default)]
+pub(super) struct BatchSizes {
+    largest: usize,
+    by_partition: BTreeMap<i32, usize>,
+}
+
+impl BatchSizes {
+    /// Returns the size of the largest batch to expect.
+    pub(super) fn expected(&self, partition: i32) -> usize {
+        let own = self.by_partition.get(&partition).copied().unwrap_or(COMMON_BATCH_BYTES);
+        own.min(self.largest)
+    }
+
+    pub(super) fn record_batch(&mut self, partition: i32, size: usize) {
+        self.largest = self.largest.max(size);
+        self.raise(partition, size);
+    }
+
+    /// Records a fetch that did not get the next batch, which may have been too large for it.
+    pub(super) fn record_miss(&mut self, fetch: &Wanted) {
+        self.raise(fetch.partition, 4 * fetch.max_bytes);
+    }
+
+    fn raise(&mut self, partition: i32, size: usize) {
+        if size > COMMON_BATCH_BYTES {
+            let own = self.by_partition.entry(partition).or_default();
+            *own = size.max(*own);
+        }
+    }
+}
 
 pub(super) struct Window {
     bytes: usize,
@@ -26,7 +63,7 @@ impl Window {
         Self { bytes, offsets: (bytes / RECORD_BYTES / 2) as i64 }
     }
 
-    /// `batch_bytes` is the size of the largest batch so far. A fetch with less room could return nothing.
+    /// `batch_bytes` is the size of the largest batch to expect. A fetch with less room could return nothing.
     pub(super) fn fetch(
         &self,
         partition: i32,
@@ -72,5 +109,25 @@ impl Window {
         let fitting = (end - start).saturating_mul(self.bytes as i64) / size as i64;
         self.offsets = (fitting / 4 * 3).max(1);
         Some(start.max(unread.start)..end.min(unread.end))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BYTES_MAX, BatchSizes, Order, Window};
+
+    #[test]
+    fn large_batch_is_expected_in_another_partition_only_after_misses() {
+        let mut sizes = BatchSizes::default();
+        sizes.record_batch(0, BYTES_MAX);
+        assert_eq!(sizes.expected(0), BYTES_MAX);
+        let window = Window::for_records(1);
+        for _ in 0..2 {
+            let fetch = window.fetch(1, &(0..10), Order::Oldest, sizes.expected(1));
+            assert!(fetch.max_bytes < BYTES_MAX / 2, "{}", fetch.max_bytes);
+            sizes.record_miss(&fetch);
+        }
+        assert_eq!(sizes.expected(1), BYTES_MAX);
+        assert_eq!(sizes.expected(2), 64 << 10);
     }
 }
