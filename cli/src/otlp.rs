@@ -37,7 +37,9 @@ pub(crate) fn export(
 ) -> Result<(), Box<dyn Error>> {
     let builder = SpanExporter::builder().with_http().with_protocol(Protocol::HttpBinary);
     let builder = if endpoint.starts_with("https://") {
-        let tls = HttpsConnectorBuilder::new().with_native_roots()?.https_only();
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        let tls =
+            HttpsConnectorBuilder::new().with_provider_and_native_roots(provider)?.https_only();
         builder.with_http_client(HyperClient::new(tls.enable_http1().build(), EXPORT_TIMEOUT, None))
     } else {
         builder.with_http_client(HyperClient::with_default_connector(EXPORT_TIMEOUT, None))

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Buf, BufMut, Bytes};
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    VoteResponse,
 };
 use wire::Uuid;
 
@@ -331,49 +331,6 @@ impl Codec for AppendEntriesRequest<Types> {
     }
 }
 
-impl Codec for AppendEntriesResponse<Types> {
-    fn write(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Success => 0u8.write(out),
-            Self::PartialSuccess(matching) => {
-                1u8.write(out);
-                matching.write(out);
-            }
-            Self::Conflict => 2u8.write(out),
-            Self::HigherVote(vote) => {
-                3u8.write(out);
-                vote.write(out);
-            }
-        }
-    }
-
-    fn read(buf: &mut Bytes) -> Result<Self, MalformedData> {
-        match u8::read(buf)? {
-            0 => Ok(Self::Success),
-            1 => Codec::read(buf).map(Self::PartialSuccess),
-            2 => Ok(Self::Conflict),
-            3 => Codec::read(buf).map(Self::HigherVote),
-            _ => Err(MalformedData("append response")),
-        }
-    }
-}
-
-impl Codec for VoteRequest<Types> {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.vote.write(out);
-        self.last_log_id.write(out);
-        self.leadership_transfer.write(out);
-    }
-
-    fn read(buf: &mut Bytes) -> Result<Self, MalformedData> {
-        Ok(Self {
-            vote: Codec::read(buf)?,
-            last_log_id: Codec::read(buf)?,
-            leadership_transfer: Codec::read(buf)?,
-        })
-    }
-}
-
 impl Codec for VoteResponse<Types> {
     fn write(&self, out: &mut Vec<u8>) {
         self.vote.write(out);
@@ -450,12 +407,10 @@ mod tests {
 
     use bytes::Bytes;
     use openraft::EntryPayload;
-    use openraft::raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-        VoteResponse,
-    };
+    use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteResponse};
     use wire::Uuid;
 
+    use super::super::messages::{AppendResponse, Candidacy};
     use super::super::proposal::{
         Entry, Membership, Proposal, StoredMembership, Types, Vote, Voter, log_id,
     };
@@ -495,11 +450,11 @@ mod tests {
             entries,
             leader_commit: last,
         });
-        check(&AppendEntriesResponse::<Types>::Success);
-        check(&AppendEntriesResponse::<Types>::PartialSuccess(last));
-        check(&AppendEntriesResponse::<Types>::Conflict);
-        check(&AppendEntriesResponse::<Types>::HigherVote(vote));
-        check(&VoteRequest::<Types> { leadership_transfer: true, ..VoteRequest::new(vote, last) });
+        check(&AppendResponse::Success);
+        check(&AppendResponse::PartialSuccess(last));
+        check(&AppendResponse::Conflict);
+        check(&AppendResponse::HigherVote(vote));
+        check(&Candidacy::new(&openraft::raft::VoteRequest::new(vote, last)));
         check(&VoteResponse::<Types>::new(vote, last, true));
         check(&TransferLeaderRequest::<Types>::new(vote, 2, last));
         check(&StoredMembership::new(last, membership()));

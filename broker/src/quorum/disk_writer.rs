@@ -39,6 +39,11 @@ impl DiskWriter {
         self.is_closing.set(true);
     }
 
+    /// Whether this node has begun to shut its quorum down.
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.get()
+    }
+
     /// Runs file operations in the pool, and repeats them while the disk is full.
     ///
     /// # Errors

@@ -44,7 +44,9 @@ impl Leadership {
     fn read(core: &Core, metrics: &RaftMetrics<Types>) -> Self {
         let is_running = metrics.running_state.is_ok();
         let failure = metrics.running_state.as_ref().err();
-        let failure = failure.filter(|fatal| !matches!(fatal, Fatal::Stopped));
+        // openraft also reports that it has stopped if its state machine has failed.
+        let is_requested = core.log.writer().is_closing();
+        let failure = failure.filter(|fatal| !(is_requested && matches!(fatal, Fatal::Stopped)));
         let failure = failure.map(|fatal| fatal.to_string().into());
         let failure = core.lineage_store.superseded_reason().or(failure);
         let leader = if core.has_leader_contact() {

@@ -33,6 +33,7 @@ mod formation;
 mod leadership;
 mod lineage;
 mod log_store;
+mod messages;
 mod observer;
 mod proposal;
 mod recover;
@@ -245,7 +246,7 @@ fn config(cluster_id: &str) -> Config {
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_CHECK_ENTRIES),
         max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
-        backoff: BACKOFF.to_owned(),
+        backoff: Some(BACKOFF.to_owned()),
         ..Config::default()
     }
 }

@@ -6,10 +6,7 @@
 
 use bytes::Bytes;
 use engine::BrokerId;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    VoteRequest,
-};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest};
 use tokio::sync::{mpsc, oneshot};
 use wire::{ErrorCode, QuorumMessageRequest, QuorumMessageResponse, Str, Uuid};
 
@@ -17,6 +14,7 @@ use super::codec::Codec;
 use super::formation::{HELLO_TIMEOUT, Hello, hello};
 use super::leadership::{Progress, progress};
 use super::lineage::{Lineage, Relation};
+use super::messages::{AppendResponse, Candidacy, last_log_id};
 use super::proposal::{Types, Vote};
 use super::state_machine::{Meta, Snapshot};
 use super::transport::{MessageKind, PeerError, STALE_LINEAGE, raft_id};
@@ -61,7 +59,8 @@ impl QuorumRef {
         reply_rx.await.unwrap_or(Err(VoterError::NotController { leader: None }))
     }
 
-    /// Transfers leadership, if this node is the leader and there is a successor.
+    /// Prepares for shutdown: stops standing for election, and transfers leadership if this node
+    /// is the leader and there is a successor.
     pub(crate) async fn transfer_leadership(&self) {
         self.send_and_wait(Message::TransferLeadership).await;
     }
@@ -112,6 +111,8 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
                     });
                 }
                 Message::TransferLeadership(reply_tx) => {
+                    // A leader whose successor is slow would otherwise stand for election again.
+                    quorum.core.raft.runtime_config().elect(false);
                     let quorum = quorum.clone();
                     // Keep handling other voters' messages, which the transfer needs.
                     Core::spawn_request(async move {
@@ -244,17 +245,17 @@ async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>
     Ok(match kind {
         MessageKind::Hello => hello(core).to_bytes(),
         MessageKind::PreVote => {
-            let request = VoteRequest::<Types>::from_bytes(body)?;
+            let request = Candidacy::from_bytes(body)?.into_request(core.log.vote());
             raft.pre_vote(request).await.map_err(raft_error)?.to_bytes()
         }
         MessageKind::Vote => {
-            let request = VoteRequest::<Types>::from_bytes(body)?;
+            let request = Candidacy::from_bytes(body)?.into_request(core.log.vote());
             raft.vote(request).await.map_err(raft_error)?.to_bytes()
         }
         MessageKind::Append => {
             let request = AppendEntriesRequest::<Types>::from_bytes(body)?;
             let response = append(core, request).await?;
-            if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            if !matches!(response, AppendResponse::HigherVote(_)) {
                 core.record_leader_contact();
             }
             response.to_bytes()
@@ -281,8 +282,9 @@ async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>
 async fn append(
     core: &Core,
     request: AppendEntriesRequest<Types>,
-) -> Result<AppendEntriesResponse<Types>, DispatchError> {
+) -> Result<AppendResponse, DispatchError> {
     let (vote, previous) = (request.vote, request.prev_log_id);
+    let last = last_log_id(&request);
     let is_heartbeat = request.entries.is_empty();
     let is_current_leader = async {
         // This query is queued behind the heartbeat, which has renewed the leader's lease by then
@@ -295,8 +297,10 @@ async fn append(
     };
     tokio::select! {
         biased;
-        response = core.raft.append_entries(request) => response.map_err(raft_error),
-        true = is_current_leader, if is_heartbeat => Ok(AppendEntriesResponse::Success),
+        result = core.raft.append_entries(request) => {
+            Ok(AppendResponse::new(&result.map_err(raft_error)?, last))
+        }
+        true = is_current_leader, if is_heartbeat => Ok(AppendResponse::Success),
     }
 }
 

@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use wire::{ErrorCode, QuorumMessageRequest, Str, Uuid};
@@ -26,6 +26,7 @@ use world::clock::LocalFuture;
 
 use super::codec::{Codec, MalformedData};
 use super::lineage::LineageStore;
+use super::messages::{AppendResponse, Candidacy};
 use super::proposal::{Types, Vote, Voter};
 use super::state_machine::Snapshot;
 use crate::peer::{PeerConnector, Purpose};
@@ -304,16 +305,11 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let timeout = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
-        match self.call_raft(MessageKind::Append, &rpc, timeout).await? {
-            // No correct peer sends this, and openraft panics on it.
-            AppendEntriesResponse::Conflict if rpc.prev_log_id.is_none() => {
-                let reason = "the peer reports a conflict before the first entry";
-                Err(RPCError::Unreachable(Unreachable::from_string(reason)))
-            }
-            response => Ok(response),
-        }
+        let response: AppendResponse = self.call_raft(MessageKind::Append, &rpc, timeout).await?;
+        let result = response.into_result(&rpc);
+        result.map_err(|error| RPCError::Unreachable(Unreachable::from_string(error)))
     }
 
     async fn vote(
@@ -321,7 +317,9 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.on_election_link().call_raft(MessageKind::Vote, &rpc, option.hard_ttl()).await
+        self.on_election_link()
+            .call_raft(MessageKind::Vote, &Candidacy::new(&rpc), option.hard_ttl())
+            .await
     }
 
     async fn pre_vote(
@@ -329,7 +327,9 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.on_election_link().call_raft(MessageKind::PreVote, &rpc, option.hard_ttl()).await
+        self.on_election_link()
+            .call_raft(MessageKind::PreVote, &Candidacy::new(&rpc), option.hard_ttl())
+            .await
     }
 
     async fn full_snapshot(

@@ -182,6 +182,10 @@ async fn await_change<T>(
         Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),
         ))) => Err(VoterError::InProgress),
+        // The new leader is not the active controller until its first entry is committed.
+        Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        ))) => Err(VoterError::NotController { leader: None }),
         Err(error) => Err(VoterError::Raft(error.to_string())),
     }
 }

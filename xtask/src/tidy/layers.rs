@@ -15,7 +15,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("error-report", &[]),
     ("http1", &["world"]),
     ("schemas", &["error-report", "patterns"]),
-    ("base2histogram", &[]),
     ("launch", &[]),
     ("shared-features", &[]),
     ("engine", &["wire", "config", "patterns"]),
