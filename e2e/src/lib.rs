@@ -67,7 +67,7 @@ mod programs;
 pub mod relay;
 pub mod report;
 pub mod requests;
-#[path = "../../crates/sim/src/results.rs"]
+#[path = "../../testing/sim/src/results.rs"]
 pub mod results;
 pub mod s3;
 pub mod sandbox;

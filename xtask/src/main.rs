@@ -21,7 +21,7 @@ mod image;
 mod mutants;
 mod programs;
 mod readme;
-#[path = "../../crates/sim/src/results.rs"]
+#[path = "../../testing/sim/src/results.rs"]
 #[expect(dead_code, unreachable_pub, reason = "shared with two libraries")]
 mod results;
 mod simulate;

@@ -1,7 +1,7 @@
 //! `cargo xtask mutants`: mutation testing. Applies one known bug at a time and checks that the
 //! simulator or a test detects it.
 //!
-//! A mutant is a patch in `crates/sim/mutants/`. The lines above the diff describe the bug and how
+//! A mutant is a patch in `testing/sim/mutants/`. The lines above the diff describe the bug and how
 //! it must be detected:
 //!
 //! | Header | Meaning |
@@ -31,7 +31,7 @@ use crate::results;
 use crate::suite::command;
 
 /// The directory of the patches, relative to the repository root.
-const PATCHES: &str = "crates/sim/mutants";
+const PATCHES: &str = "testing/sim/mutants";
 /// Apply known bugs one patch at a time and check that the simulator or tests catch each.
 #[derive(clap::Args)]
 pub(crate) struct Args {

@@ -1,4 +1,4 @@
-//! Tests of the maintenance APIs on a single broker. `crates/sim/tests/quorum/maintenance.rs` covers several
+//! Tests of the maintenance APIs on a single broker. `testing/sim/tests/quorum/maintenance.rs` covers several
 //! brokers.
 
 use wire::validate_config::request::ConfigToValidate;

@@ -12,7 +12,7 @@
 //! | `scenarios/` | The scenarios, each with a number, a time limit and a namespace |
 //!
 //! Runs can be resumed: each passed scenario is recorded as a JSON line with its commit
-//! (`crates/sim/src/results.rs`).
+//! (`testing/sim/src/results.rs`).
 
 use std::path::Path;
 use std::time::{Duration, Instant};

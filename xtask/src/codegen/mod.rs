@@ -48,7 +48,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let mut stale = Vec::new();
     for (dir, files) in [
         ("crates/wire/src/generated", emit::wire(&specs, &modules)?),
-        ("crates/wire-oracle/src/generated", emit::oracle(&modules)?),
+        ("testing/wire-oracle/src/generated", emit::oracle(&modules)?),
     ] {
         let dir = root.join(dir);
         let files = format(&files)?;

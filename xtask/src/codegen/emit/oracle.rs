@@ -27,7 +27,7 @@ const IN_KAFKA_PROTOCOL: [&str; 10] = [
     "SnapshotHeaderRecord",
 ];
 
-/// Emits the files of `crates/wire-oracle/src/generated`.
+/// Emits the files of `testing/wire-oracle/src/generated`.
 pub(crate) fn oracle(modules: &[Module<'_>]) -> anyhow::Result<Files> {
     let mut schemas = format!(
         "# Shapes of all messages. {GENERATED}\n\

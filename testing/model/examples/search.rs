@@ -11,7 +11,7 @@ fn main() {
     for name in &names {
         assert!(
             all_scenarios().any(|it| it.name == name),
-            "{name}: not in crates/model/src/scenario.rs"
+            "{name}: not in testing/model/src/scenario.rs"
         );
     }
     let all_deep = DEEP_SCENARIOS.iter().filter(|_| names.is_empty());

@@ -304,7 +304,7 @@ impl System for Klamm {
         if !is_cache_disabled(simulation.seed()) {
             return false;
         }
-        // A broker refuses to start with corrupt metadata. `crates/sim/tests/quorum/disks/` covers those files.
+        // A broker refuses to start with corrupt metadata. `testing/sim/tests/quorum/disks/` covers those files.
         let is_repairable = |path: &Path| !path.starts_with("/data/__cluster_metadata");
         let disk = simulation.disk(host);
         let mut files = disk.files();
