@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use engine::{BrokerId, Now};
-use world::{World, watch};
+use world::{TaskSupervisor, World, watch};
 
 use crate::ids::PartitionId;
 use crate::lifecycle::Lifecycle;
@@ -19,6 +19,7 @@ pub(crate) struct Node {
     pub(crate) id: BrokerId,
     pub(crate) cluster_id: Arc<str>,
     pub(crate) lifecycle: Lifecycle,
+    pub(crate) supervisor: TaskSupervisor,
     pub(crate) peers: PeerConnector,
     pub(crate) security: Arc<Security>,
     pub(crate) states: watch::Receiver<Arc<State>>,

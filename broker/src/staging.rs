@@ -14,7 +14,7 @@ use engine::replication::via_bucket::{
 };
 use engine::{BrokerId, LeaderEpoch, Offset};
 use wire::record::batch::crc32c;
-use world::tasks::{PeriodicYield, spawn_local};
+use world::tasks::PeriodicYield;
 
 use crate::ids::PartitionId;
 use crate::log_reader::{LogReader, PartitionRead, Reader};
@@ -49,12 +49,12 @@ struct Uploader {
 }
 
 /// Runs the broker's uploader forever.
-pub(crate) async fn run(replicas: Rc<ReplicaManager>, tiers: Arc<TieredStorage>) {
+pub(crate) async fn run(replicas: &Rc<ReplicaManager>, tiers: &Arc<TieredStorage>) {
     let world = replicas.node.world.clone();
     let budget = response_budget(&replicas.node.state().settings.broker, &*world.disk) / 2;
     let uploader = Rc::new(Uploader {
-        replicas,
-        tiers,
+        replicas: Rc::clone(replicas),
+        tiers: Arc::clone(tiers),
         budget,
         in_flight: Cell::new(0),
         is_probing: Cell::new(false),
@@ -78,7 +78,7 @@ pub(crate) async fn run(replicas: Rc<ReplicaManager>, tiers: Arc<TieredStorage>)
         }
         if uploader.tiers.should_probe_uploads() && !uploader.is_probing.replace(true) {
             let uploader = Rc::clone(&uploader);
-            spawn_local(async move {
+            node.supervisor.spawn_essential("staging-probe", async move {
                 // The request itself records whether uploads work again.
                 let _ = uploader.tiers.upload_staged(vec![0; PROBE_BYTES].into()).await;
                 uploader.is_probing.set(false);
@@ -152,15 +152,18 @@ impl Uploader {
             object.extend(read);
             size += bytes;
             if size >= OBJECT_BYTES_MAX * 7 / 8 {
-                spawn_local(
-                    Rc::clone(self).upload(std::mem::take(&mut object), std::mem::take(&mut size)),
-                );
+                self.start_upload(std::mem::take(&mut object), std::mem::take(&mut size));
             }
         }
         if size > 0 {
-            spawn_local(Rc::clone(self).upload(object, size));
+            self.start_upload(object, size);
         }
         is_staging
+    }
+
+    fn start_upload(self: &Rc<Self>, parts: Vec<(Slice, Vec<Bytes>)>, size: usize) {
+        let upload = Rc::clone(self).upload(parts, size);
+        self.replicas.node.supervisor.spawn_essential("staging-upload", upload);
     }
 
     /// Reads about `max_bytes`, and leaves the rest in `pending`.

@@ -14,7 +14,6 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfi
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanExporter as _, SpanLinks};
 use tokio::sync::mpsc;
-use world::tasks::spawn_local;
 use world::{Clock, World};
 
 /// The collector's path for traces.
@@ -52,15 +51,15 @@ pub(crate) fn export(
         KeyValue::new("service.instance.id", node.to_string()),
     ]);
     exporter.set_resource(&resource.build());
-    spawn_local(export_loop(running.spans(), exporter, Arc::clone(&world.clock)));
+    running.supervisor().spawn_restarting(
+        "trace-export",
+        (running.spans(), exporter, Arc::clone(&world.clock)),
+        async |(spans, exporter, clock)| export_loop(spans, exporter, &**clock).await,
+    );
     Ok(())
 }
 
-async fn export_loop(
-    mut spans: mpsc::Receiver<Span>,
-    exporter: SpanExporter,
-    clock: Arc<dyn Clock>,
-) {
+async fn export_loop(spans: &mut mpsc::Receiver<Span>, exporter: &SpanExporter, clock: &dyn Clock) {
     let (mut batch, mut is_failing) = (Vec::new(), false);
     while spans.recv_many(&mut batch, MAX_BATCH_SIZE).await > 0 {
         #[expect(clippy::disallowed_methods, reason = "most spans are shorter than a millisecond")]

@@ -70,6 +70,7 @@ async fn start_with<F: Future<Output = Result<RunningBroker, StartError>>>(
     // The probe writes to the bucket, which a read-only copy must never do.
     let may_write = settings.broker.tier_restore != Restore::ReadOnly;
     if let Some(bucket) = bucket.as_ref().filter(|_| may_write) {
+        // Ends with the probe.
         spawn_local(probe_bucket(Arc::clone(bucket), settings.broker.clone(), world.clone()));
     }
     let (node, endpoint) = (settings.broker.node_id, settings.broker.trace_endpoint.clone());

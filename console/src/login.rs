@@ -102,6 +102,7 @@ async fn start_session(
     }
     if let Some(tokens) = tokens {
         session.tokens.replace(Some(tokens.clone()));
+        // Ends with the session.
         world::tasks::spawn_local(oidc::keep_fresh(
             Rc::clone(console),
             Rc::downgrade(&session),

@@ -59,6 +59,7 @@ pub async fn serve(
         let permit = Arc::clone(&connections).acquire_owned().await;
         let console = Rc::clone(&console);
         let bodies = Rc::clone(&bodies);
+        // Ends with the connection.
         spawn_local(async move {
             let (_, base_path) = console.options.public_parts().unwrap_or_default();
             let connection = serve_connection(&console, &bodies, incoming);

@@ -1,11 +1,11 @@
 //! Work that goes on between reconciles, so that nothing waits for it.
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use world::tasks::{TaskHandle, spawn_local};
+use world::tasks::{TaskGuard, spawn_local};
 
 /// A task with a result. Dropping it cancels the task.
 pub(crate) struct Background<T> {
-    task: TaskHandle,
+    _task: TaskGuard,
     result: oneshot::Receiver<T>,
 }
 
@@ -13,11 +13,12 @@ impl<T: 'static> Background<T> {
     pub(crate) fn start(work: impl Future<Output = T> + 'static) -> Self {
         let (sender, result) = oneshot::channel();
         let work = Box::pin(work);
+        // Ends with its result. The owner notices a panic when it asks for that.
         let task = spawn_local(async move {
             // The receiver is gone only if the task was cancelled.
             let _ = sender.send(work.await);
         });
-        Self { task, result }
+        Self { _task: task.abort_on_drop(), result }
     }
 
     /// If the task in `slot` has finished, removes it and returns its result.
@@ -30,11 +31,5 @@ impl<T: 'static> Background<T> {
             Err(TryRecvError::Empty) => None,
             Err(TryRecvError::Closed) => panic!("a background task has panicked"),
         }
-    }
-}
-
-impl<T> Drop for Background<T> {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }

@@ -19,6 +19,7 @@ mod e2e;
 mod frames;
 mod image;
 mod mutants;
+mod product;
 mod programs;
 mod readme;
 #[path = "../../testing/sim/src/results.rs"]

@@ -114,6 +114,7 @@ impl Admission {
         };
         self.queues.borrow_mut().entry(key).or_default().push_back((write, reservation));
         if is_first {
+            // Ends when the queue is empty.
             spawn_local(Rc::clone(self).drain(key));
         }
     }

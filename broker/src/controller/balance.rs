@@ -17,14 +17,14 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const LEADER_RACK_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs the balancer forever, on request or automatically if that is enabled.
-pub(crate) async fn run_balancer(active: Arc<ActiveController>, local: impl LocalSizes) {
+pub(crate) async fn run_balancer(active: &Arc<ActiveController>, local: &impl LocalSizes) {
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {
         let is_active = leaderships.borrow_and_update().is_active;
         let state = Arc::clone(&states.borrow_and_update());
         let current_triggers = triggers(&state);
         let is_done =
-            !is_active || current_triggers == (false, false) || run_round(&active, &local).await;
+            !is_active || current_triggers == (false, false) || run_round(active, local).await;
         let interval_ms = state.settings.broker.balance_interval_ms.unsigned_abs();
         let delay = if is_done { Duration::from_millis(interval_ms) } else { ROUND_INTERVAL };
         tokio::select! {
@@ -81,7 +81,7 @@ async fn run_round(active: &Arc<ActiveController>, local: &impl LocalSizes) -> b
 }
 
 /// Periodically elects preferred leaders (`auto.leader.rebalance.enable`). Runs forever.
-pub(crate) async fn run_preferred_leader_election(active: Arc<ActiveController>) {
+pub(crate) async fn run_preferred_leader_election(active: &Arc<ActiveController>) {
     loop {
         let seconds = active.node.state().settings.broker.leader_imbalance_check_interval_seconds;
         active.node.world.clock.sleep(Duration::from_secs(seconds.unsigned_abs())).await;
@@ -108,7 +108,7 @@ pub(crate) async fn run_preferred_leader_election(active: Arc<ActiveController>)
 }
 
 /// Moves leadership into each topic's `klamm.leader.rack`, whether or not balancing is enabled. Runs forever.
-pub(crate) async fn run_leader_racks(active: Arc<ActiveController>) {
+pub(crate) async fn run_leader_racks(active: &Arc<ActiveController>) {
     let mut states = active.node.states();
     while states.changed().await.is_ok() {
         // Waiting bounds the scans of all topics, and lets a broker that has just rejoined settle.

@@ -10,7 +10,7 @@ use wire::{AlterDeletedTopicRequest, AlterDeletedTopicResponse, ErrorCode};
 use super::{ActiveController, ControllerRequest};
 use crate::errors::KafkaCode;
 
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An error code and its message.
 type Rejection = (ErrorCode, String);
@@ -19,26 +19,20 @@ fn rejection(error: &(impl KafkaCode + ToString)) -> Rejection {
     (error.code(), error.to_string())
 }
 
-/// Purges deleted topics at their deadlines. Never returns.
-pub(super) async fn run_expiry(active: Arc<ActiveController>) {
+/// Purges the deleted topics whose time is up.
+pub(super) async fn purge_expired(active: &ActiveController) {
     let node = &active.node;
-    loop {
-        node.world.clock.sleep(EXPIRY_INTERVAL).await;
-        let now_ms = node.now().wall_ms;
-        if !node.leadership().is_active
-            || node.state().controller().purge_expired_topics(now_ms).records.is_empty()
-        {
-            continue;
-        }
-        // After a failure, the next round or the next controller tries again.
-        for topic in active
-            .control
-            .decide(move |it| it.purge_expired_topics(now_ms))
-            .await
-            .unwrap_or_default()
-        {
-            tracing::info!(%topic, "purged a deleted topic whose time is up");
-        }
+    let now_ms = node.now().wall_ms;
+    if !node.leadership().is_active
+        || node.state().controller().purge_expired_topics(now_ms).records.is_empty()
+    {
+        return;
+    }
+    // After a failure, the next round or the next controller tries again.
+    for topic in
+        active.control.decide(move |it| it.purge_expired_topics(now_ms)).await.unwrap_or_default()
+    {
+        tracing::info!(%topic, "purged a deleted topic whose time is up");
     }
 }
 

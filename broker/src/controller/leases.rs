@@ -168,21 +168,21 @@ fn to_rejection(outcome: Result<Result<(), NotHeld>, CommitError>) -> Rejection 
 }
 
 /// Releases the lease whenever it expires. Runs forever, but acts only on the active controller.
-pub(crate) async fn run_lease_expiry(active: Arc<ActiveController>) {
+pub(crate) async fn run_lease_expiry(active: &Arc<ActiveController>) {
     let clock = Arc::clone(&active.node.world.clock);
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {
         let term = leaderships.borrow_and_update().active_term();
         let state = Arc::clone(&states.borrow_and_update());
         let expires_at = term.and_then(|term| {
-            LeaseContext::lock(&active).clock.expires_at(&state.image, term, active.node.now())
+            LeaseContext::lock(active).clock.expires_at(&state.image, term, active.node.now())
         });
         tokio::select! {
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
             changed = states.changed() => if changed.is_err() { return },
             () = clock.sleep_until(expires_at.unwrap_or(Duration::MAX)), if expires_at.is_some() => {
-                expire(&active).await;
+                expire(active).await;
             }
         }
     }

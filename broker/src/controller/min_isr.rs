@@ -15,7 +15,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// Unblocks partitions that were waiting for more replicas than the new setting requires.
 pub(crate) async fn apply_min_isr(active: &Arc<ActiveController>) {
     let active = Arc::clone(active);
-    // Use a separate task, because the client may disconnect before this completes.
+    // Ends after one attempt, even if the client disconnects before that.
     let task = spawn_local(async move {
         if !try_apply(&active).await {
             tracing::warn!(
@@ -28,13 +28,13 @@ pub(crate) async fn apply_min_isr(active: &Arc<ActiveController>) {
 }
 
 /// Re-evaluates the partitions whenever this node becomes the active controller. Runs forever.
-pub(crate) async fn apply_min_isr_on_election(active: Arc<ActiveController>) {
+pub(crate) async fn apply_min_isr_on_election(active: &ActiveController) {
     let mut leaderships = active.node.leaderships();
     let mut applied_term = None;
     loop {
         let term = leaderships.borrow_and_update().active_term();
         let is_due = term.is_some() && term != applied_term;
-        if is_due && try_apply(&active).await {
+        if is_due && try_apply(active).await {
             applied_term = term;
             continue;
         }

@@ -31,7 +31,6 @@ use std::time::Duration;
 use engine::BrokerId;
 use engine::metadata::{Capacities, Disks, LeaseClock};
 use wire::Request;
-use world::tasks::spawn_local;
 
 use self::event_queue::{EventQueue, EventQueueRef};
 use self::fenced::FencedBrokers;
@@ -91,7 +90,7 @@ impl ActiveController {
     ) -> Arc<Self> {
         let metadata_budget = MetadataBudget::new(&*node.world.disk);
         let (queue, control) = EventQueue::new(quorum, node.states(), metadata_budget);
-        node.lifecycle.essential.spawn(queue.run());
+        node.supervisor.spawn_essential("controller-events", queue.run());
         Arc::new(Self {
             node,
             control,
@@ -116,21 +115,41 @@ impl ActiveController {
         longest_session: impl Fn() -> Duration + 'static,
         local: impl LocalSizes + LocalLogs + LocalShards + LocalLeaders + Clone + 'static,
     ) {
-        let essential = &self.node.lifecycle.essential;
-        essential.spawn(sessions::run_session_expiry(
-            Arc::clone(self),
-            longest_session,
-            local.clone(),
-        ));
-        spawn_local(deleted_topics::run_expiry(Arc::clone(self)));
-        spawn_local(leases::run_lease_expiry(Arc::clone(self)));
-        spawn_local(min_isr::apply_min_isr_on_election(Arc::clone(self)));
-        spawn_local(reassignments::run_reassignments(Arc::clone(self), local.clone()));
-        essential.spawn(handovers::run(Arc::clone(self), local.clone()));
-        essential.spawn(unclean_recovery::run(Arc::clone(self), local.clone()));
-        spawn_local(balance::run_balancer(Arc::clone(self), local));
-        spawn_local(balance::run_leader_racks(Arc::clone(self)));
-        spawn_local(balance::run_preferred_leader_election(Arc::clone(self)));
+        let supervisor = &self.node.supervisor;
+        let this = || Arc::clone(self);
+        let expiry = sessions::run_session_expiry(this(), longest_session, local.clone());
+        supervisor.spawn_essential("broker-sessions", expiry);
+        supervisor.spawn_periodic(
+            "deleted-topic-expiry",
+            deleted_topics::EXPIRY_INTERVAL,
+            this(),
+            async |active| deleted_topics::purge_expired(active).await,
+        );
+        supervisor.spawn_restarting("lease-expiry", this(), async |active| {
+            leases::run_lease_expiry(active).await;
+        });
+        supervisor.spawn_restarting("min-isr", this(), async |active| {
+            min_isr::apply_min_isr_on_election(active).await;
+        });
+        supervisor.spawn_restarting(
+            "reassignments",
+            (this(), local.clone()),
+            async |(active, local)| {
+                reassignments::run_reassignments(active, local).await;
+            },
+        );
+        supervisor.spawn_essential("handovers", handovers::run(this(), local.clone()));
+        supervisor
+            .spawn_essential("unclean-recovery", unclean_recovery::run(this(), local.clone()));
+        supervisor.spawn_restarting("balancer", (this(), local), async |(active, local)| {
+            balance::run_balancer(active, local).await;
+        });
+        supervisor.spawn_restarting("leader-racks", this(), async |active| {
+            balance::run_leader_racks(active).await;
+        });
+        supervisor.spawn_restarting("preferred-leaders", this(), async |active| {
+            balance::run_preferred_leader_election(active).await;
+        });
     }
 
     /// Returns what the placement of new partitions needs to know about the disks.

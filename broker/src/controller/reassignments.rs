@@ -18,13 +18,13 @@ const STEP_INTERVAL: Duration = Duration::from_millis(100);
 const SPACE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs forever, taking a step whenever one is due on the active controller.
-pub(crate) async fn run_reassignments(active: Arc<ActiveController>, local: impl LocalSizes) {
+pub(crate) async fn run_reassignments(active: &ActiveController, local: &impl LocalSizes) {
     let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {
         let is_active = leaderships.borrow_and_update().is_active;
         let state = Arc::clone(&states.borrow_and_update());
         if is_active && is_due(&state) {
-            let result = step(&active, &state, &local).await;
+            let result = step(active, &state, local).await;
             active.node.world.clock.sleep(STEP_INTERVAL).await;
             if let Err(error) = result {
                 tracing::debug!(%error, "reassignments are waiting for the metadata quorum");

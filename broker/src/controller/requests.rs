@@ -120,6 +120,7 @@ impl ControllerRequest for BrokerHeartbeatRequest {
             if self.want_shut_down {
                 removal.await;
             } else {
+                // Ends after one attempt.
                 spawn_local(removal);
             }
         }

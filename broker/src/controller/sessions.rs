@@ -117,6 +117,7 @@ fn probe_all(active: &Arc<ActiveController>) {
     let peers = state.image.live_brokers().map(|(id, _)| id).filter(|id| *id != active.node.id);
     for id in peers {
         let active = Arc::clone(active);
+        // Ends with the probe.
         spawn_local(async move {
             probe(&active, id).await;
         });
@@ -127,6 +128,7 @@ fn probe_all(active: &Arc<ActiveController>) {
 /// close in no fixed order, so this probes its port several times.
 pub(crate) fn connection_lost(active: &Arc<ActiveController>, id: BrokerId) {
     let active = Arc::clone(active);
+    // Ends with the last probe.
     spawn_local(async move {
         for delay in PROBE_DELAYS_MS.map(Duration::from_millis) {
             active.node.world.clock.sleep(delay).await;

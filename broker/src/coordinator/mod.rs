@@ -168,6 +168,7 @@ impl<S: CoordinatorShard> Coordinator<S> {
                     &self.retained_memory,
                     &self.on_action,
                     id,
+                    &self.replicas.node.supervisor,
                 )
             });
         } else if let Some(runtime) = self.runtimes.borrow_mut().remove(&id) {

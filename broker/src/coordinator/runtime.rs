@@ -23,7 +23,7 @@ use engine::{Now, Offset, TopicId};
 use futures_util::FutureExt;
 use tokio::sync::{Notify, oneshot};
 use wire::record::{BatchBuilder, Codec};
-use world::tasks::spawn_local;
+use world::TaskSupervisor;
 
 use super::Unavailable;
 use super::log::CoordinatorLog;
@@ -120,6 +120,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         retained_memory: &MemoryBudget,
         on_action: &ActionHandler<S>,
         id: PartitionId,
+        supervisor: &TaskSupervisor,
     ) -> Rc<Self> {
         let runtime = Rc::new(Self {
             id,
@@ -142,8 +143,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             runtime.load_state.set(LoadState::Loaded);
             runtime.activate(state);
         }
-        spawn_local(Rc::clone(&runtime).run());
-        spawn_local(Rc::clone(&runtime).send_replies());
+        // Both catch the panics of the state machine, or one group could end every broker that has it.
+        supervisor.spawn_essential("coordinator", Rc::clone(&runtime).run());
+        supervisor.spawn_essential("coordinator-replies", Rc::clone(&runtime).send_replies());
         runtime
     }
 

@@ -218,8 +218,9 @@ impl Fixture {
 fn with_runtime(end: Offset, test: impl AsyncFnOnce(&Fixture)) {
     let simulation = Simulation::new(SimulationOptions::new(1));
     simulation.run(async {
+        let world = simulation.world(simulation.add_host("broker"));
         let log = Rc::new(MemoryLog {
-            clock: simulation.world(simulation.add_host("broker")).clock,
+            clock: Arc::clone(&world.clock),
             metadata: Arc::new(State::new(&Settings::resolve(Properties::new()).unwrap())),
             end: Cell::new(end),
             high_watermark: Cell::new(0),
@@ -239,6 +240,7 @@ fn with_runtime(end: Offset, test: impl AsyncFnOnce(&Fixture)) {
             &MemoryBudget::new(0),
             &on_action,
             id,
+            &TaskSupervisor::new(&world),
         );
         test(&Fixture { runtime, log, memory, actions }).await;
     });

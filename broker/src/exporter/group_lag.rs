@@ -4,7 +4,7 @@
 //! one partition.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::admin::offsets::ONLY_MARKERS;
@@ -16,6 +16,8 @@ use tokio::sync::Notify;
 use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::list_timestamps::request::{ListTimestampsPartition, ListTimestampsTopic};
 use wire::{ListOffsetsRequest, ListTimestampsRequest, Str};
+use world::Report;
+use world::sync::lock;
 use world::tasks::PeriodicYield;
 
 use super::Exporter;
@@ -44,16 +46,16 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 /// The latest lag measurement, and the schedule for the next one.
-#[derive(Default)]
 pub(crate) struct GroupLagCache {
-    inner: Mutex<Inner>,
+    latest: Report<Arc<GroupLag>>,
+    schedule: Mutex<LagRefreshSchedule>,
     scraped: Notify,
 }
 
-#[derive(Default)]
-struct Inner {
-    schedule: LagRefreshSchedule,
-    latest: Option<(Duration, Arc<GroupLag>)>,
+impl Default for GroupLagCache {
+    fn default() -> Self {
+        Self { latest: Report::new(AGE_MAX), schedule: Mutex::default(), scraped: Notify::new() }
+    }
 }
 
 /// One measurement of this broker's groups.
@@ -80,34 +82,27 @@ impl GroupLagCache {
     /// Returns the latest measurement unless it is too old, and records the scrape so that
     /// measurements continue.
     pub(super) fn on_scrape(&self, now: Duration) -> Option<Arc<GroupLag>> {
-        let mut inner = self.inner();
-        inner.schedule.record_scrape(now);
+        lock(&self.schedule).record_scrape(now);
         self.scraped.notify_one();
-        let (measured_at, measurement) = inner.latest.as_ref()?;
-        (now.saturating_sub(*measured_at) <= AGE_MAX).then(|| Arc::clone(measurement))
-    }
-
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        // A panic cannot leave the state inconsistent, so poisoning is ignored.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.get(now)
     }
 }
 
 /// Refreshes the [`GroupLagCache`] while the broker is being scraped. Runs forever.
-pub(crate) async fn run_lag_monitor(exporter: Arc<Exporter>) {
+pub(crate) async fn run_lag_monitor(exporter: &Exporter) {
     let (cache, clock) = (&exporter.group_lag, &exporter.node.world.clock);
     loop {
-        let due = cache.inner().schedule.due(clock.tick());
+        let due = lock(&cache.schedule).due(clock.tick());
         tokio::select! {
             biased;
             () = clock.sleep_until(due.unwrap_or_default()), if due.is_some() => {}
             () = cache.scraped.notified() => continue,
         }
         let started_at = clock.tick();
-        let measurement = Arc::new(measure(&exporter).await);
-        let (mut inner, now) = (cache.inner(), clock.tick());
-        (inner.schedule.last_refresh, inner.latest) =
-            (Some(started_at..now), Some((now, measurement)));
+        let measurement = Arc::new(measure(exporter).await);
+        let now = clock.tick();
+        lock(&cache.schedule).last_refresh = Some(started_at..now);
+        cache.latest.publish(measurement, now);
     }
 }
 
@@ -371,7 +366,7 @@ mod tests {
     fn stale_measurement_is_not_reported() {
         let (groups, second) = (GroupLagCache::default(), Duration::from_secs(1));
         assert_eq!(groups.on_scrape(second), None);
-        groups.inner().latest = Some((second, Arc::default()));
+        groups.latest.publish(Arc::default(), second);
         assert!(groups.on_scrape(second + AGE_MAX).is_some());
         assert_eq!(groups.on_scrape(2 * second + AGE_MAX), None, "the measurement has expired");
     }

@@ -49,6 +49,7 @@ async fn count(exporter: &Exporter, group: &Arc<str>) -> QueueJobs {
     let id = Arc::clone(group);
     exporter.shards.shard(0).send(Box::new(move |shard| {
         let share = Rc::clone(&shard.share);
+        // Ends with the count.
         spawn_local(async move {
             let _ = sender.send(share.count_group(&id).await);
         });

@@ -52,11 +52,11 @@ pub(super) struct TopicStats {
 
 /// Renders `/metrics` for one request at a time, which bounds the memory to one page.
 pub(crate) async fn serve_scrapes(
-    exporter: Arc<Exporter>,
-    mut requests: mpsc::Receiver<oneshot::Sender<String>>,
+    exporter: &Arc<Exporter>,
+    requests: &mut mpsc::Receiver<oneshot::Sender<String>>,
 ) {
     while let Some(reply_tx) = requests.recv().await {
-        let scrape = Scrape::collect(&exporter).await;
+        let scrape = Scrape::collect(exporter).await;
         // The client may have disconnected.
         let _ = reply_tx.send(collectors::encode(SECTIONS, &scrape));
     }

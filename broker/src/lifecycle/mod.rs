@@ -1,13 +1,11 @@
 //! The phase of the broker process and its shutdown signals.
 
-mod essential;
 mod not_ready;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use world::watch;
 
-pub(crate) use essential::{EssentialTasks, PANIC_MESSAGE};
 pub(crate) use not_ready::NotReadyReason;
 
 /// The phase of the broker process.
@@ -34,17 +32,15 @@ pub(crate) struct Lifecycle {
     stopping: watch::Sender<bool>,
     killed: watch::Sender<bool>,
     pub(crate) not_ready: NotReadyReason,
-    pub(crate) essential: EssentialTasks,
 }
 
 impl Lifecycle {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(not_ready: NotReadyReason) -> Self {
         Self {
             phase: AtomicUsize::new(Phase::Starting as usize),
             stopping: watch::channel(false).0,
             killed: watch::channel(false).0,
-            not_ready: NotReadyReason::default(),
-            essential: EssentialTasks::new(),
+            not_ready,
         }
     }
 

@@ -96,16 +96,16 @@ fn try_move(
 }
 
 /// Periodically deletes expired stray directories. Runs forever.
-pub(crate) async fn run_cleanup(logs: Arc<LogManager>) {
+pub(crate) async fn run_cleanup(logs: &Arc<LogManager>) {
     loop {
         let waiting =
             std::mem::take(&mut *logs.unmoved_strays.lock().expect("the lock is not poisoned"));
-        let unmoved = move_aside(&logs, waiting.clone()).await;
+        let unmoved = move_aside(logs, waiting.clone()).await;
         for stray in waiting.iter().filter(|it| !unmoved.contains(it)) {
             logs.release_dir(&stray.partition);
         }
         logs.unmoved_strays.lock().expect("the lock is not poisoned").extend(unmoved);
-        delete_expired(&logs).await;
+        delete_expired(logs).await;
         logs.node.world.clock.sleep(CLEANUP_INTERVAL).await;
     }
 }

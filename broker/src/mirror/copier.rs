@@ -201,7 +201,7 @@ impl Copier {
     }
 
     /// Runs until its task is aborted.
-    pub(super) async fn run(self: Rc<Self>) {
+    pub(super) async fn run(&self) {
         let clock = &self.replicas.node.world.clock;
         let mut fetchers = FuturesUnordered::new();
         let mut leaders = BTreeSet::new();
@@ -230,7 +230,7 @@ impl Copier {
                 self.entries.borrow().values().filter_map(|it| Some(it.source_leader?.broker))
             {
                 if leaders.insert(leader) {
-                    fetchers.push(fetcher::run(&self, leader));
+                    fetchers.push(fetcher::run(self, leader));
                 }
             }
             self.fetcher_count.set(leaders.len());

@@ -13,7 +13,7 @@ use storage::SizeSearch;
 use tokio::sync::Notify;
 use wire::ownership::{Change, ObjectKind};
 use wire::sync_mirror::response::{OpenTransaction, PartitionProgress};
-use world::tasks::{TaskHandle, spawn_local};
+use world::tasks::TaskHandle;
 
 use super::copier::Copier;
 use super::{Mirrors, lock};
@@ -60,9 +60,12 @@ impl MirrorLeaders {
 
     /// Starts the background tasks, once the shard has loaded its logs.
     pub(crate) fn start(self: &Rc<Self>) {
+        let supervisor = &self.replicas.node.supervisor;
         let tasks = [
-            spawn_local(Rc::clone(self).follow_metadata()),
-            spawn_local(Rc::clone(self).run_aborts()),
+            supervisor.spawn_restarting("mirror-partitions", Rc::clone(self), async |leaders| {
+                leaders.follow_metadata().await;
+            }),
+            supervisor.spawn_essential("mirror-aborts", Rc::clone(self).run_aborts()),
         ];
         self.tasks.borrow_mut().extend(tasks);
     }
@@ -72,7 +75,7 @@ impl MirrorLeaders {
         self.tasks.take().into_iter().chain(copiers).for_each(|task| task.abort());
     }
 
-    async fn follow_metadata(self: Rc<Self>) {
+    async fn follow_metadata(&self) {
         let mut states = self.replicas.node.states();
         loop {
             let state = Arc::clone(&states.borrow_and_update());
@@ -101,7 +104,12 @@ impl MirrorLeaders {
             let (copier, _) = copiers.entry(Arc::clone(name)).or_insert_with(|| {
                 let copier =
                     Copier::new(&self.replicas, &self.tiers, &self.shared, name, &mirror.spec);
-                (Rc::clone(&copier), spawn_local(copier.run()))
+                let supervisor = &self.replicas.node.supervisor;
+                let task =
+                    supervisor.spawn_restarting("mirror-copier", Rc::clone(&copier), async |it| {
+                        it.run().await;
+                    });
+                (copier, task)
             });
             let topics = state.image.read_only_topics(name);
             let writable = topics.filter(|(topic, _)| {

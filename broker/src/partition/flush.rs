@@ -137,10 +137,10 @@ pub(crate) fn resume_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job
 
 /// Runs a started flush in the background. On a full disk, it retries until there is space.
 fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJob) {
-    let essential = &logs.node.lifecycle.essential;
+    let supervisor = &logs.node.supervisor;
     let logs = Arc::clone(logs);
     let partition = Rc::clone(partition);
-    essential.spawn(async move {
+    supervisor.spawn_essential("flush", async move {
         let mut warned = false;
         loop {
             let work = move || {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader};
 use tokio::sync::Mutex;
+use world::TaskSupervisor;
 use world::{File, OpenMode, World};
 
 use super::codec::Codec;
@@ -26,7 +27,6 @@ use super::disk_writer::DiskWriter;
 use super::format::{FileKind, StoreError, log_header, put_entry, scan, seal, unseal};
 use super::proposal::{Entry, LogId, Types, Vote};
 use super::synced;
-use crate::lifecycle::EssentialTasks;
 
 /// The maximum size of the entries in one message to a follower, unless it has only one entry.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -47,7 +47,7 @@ struct Inner {
     writer: DiskWriter,
     /// The `quorum.synced` file, which records how far the log is known to be synced ([`synced`]).
     marker: Arc<dyn File>,
-    essential: EssentialTasks,
+    supervisor: TaskSupervisor,
 }
 
 /// The in-memory copy of the vote and log, and the open log file.
@@ -95,7 +95,7 @@ impl LogStore {
     pub(crate) fn open(
         world: World,
         dir: &Path,
-        essential: EssentialTasks,
+        supervisor: TaskSupervisor,
     ) -> Result<Self, StoreError> {
         let disk = &world.disk;
         let io_error = |path: &Path| {
@@ -159,7 +159,7 @@ impl LogStore {
         };
         let (dir, state) = (dir.to_owned(), RefCell::new(state));
         let (io_lock, writer) = (Mutex::default(), DiskWriter::new(world.clone()));
-        Ok(Self(Rc::new(Inner { world, dir, state, io_lock, writer, marker, essential })))
+        Ok(Self(Rc::new(Inner { world, dir, state, io_lock, writer, marker, supervisor })))
     }
 
     /// Whether this node has never voted or stored an entry.
@@ -184,7 +184,7 @@ impl LogStore {
     fn spawn_sync(&self) {
         if !std::mem::replace(&mut self.0.state.borrow_mut().syncing, true) {
             let this = self.clone();
-            self.0.essential.spawn(async move {
+            self.0.supervisor.spawn_essential("quorum-sync", async move {
                 while !this.0.state.borrow().callbacks.is_empty() {
                     let _io_guard = this.0.io_lock.lock().await;
                     // Errors are reported through the append callbacks.

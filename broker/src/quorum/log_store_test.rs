@@ -18,10 +18,10 @@ use world::{Disk, OpenMode, World};
 use super::format::StoreError;
 use super::log_store::LogStore;
 use super::proposal::{Entry, Proposal, Runtime, Types, Vote, log_id};
-use crate::lifecycle::EssentialTasks;
 
 fn open_store(world: World, dir: &Path) -> Result<LogStore, StoreError> {
-    LogStore::open(world, dir, EssentialTasks::new())
+    let supervisor = world::TaskSupervisor::new(&world);
+    LogStore::open(world, dir, supervisor)
 }
 
 /// Runs `test` with its own directory.

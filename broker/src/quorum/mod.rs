@@ -64,9 +64,10 @@ use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftErr
 use openraft::raft::ClientWriteResponse;
 use openraft::{AsyncRuntime, Config, Raft, ReadPolicy, SnapshotPolicy};
 use tokio::sync::Notify;
+use world::TaskSupervisor;
 use world::{World, watch};
 
-use crate::lifecycle::{Lifecycle, NotReadyReason};
+use crate::lifecycle::NotReadyReason;
 use crate::metadata::{CommitError, Publisher};
 use crate::peer::PeerConnector;
 
@@ -260,12 +261,17 @@ impl Quorum {
         identity: Identity,
         dir: &Path,
         publisher: Publisher,
-        lifecycle: &Lifecycle,
+        supervisor: &TaskSupervisor,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
         let seed = world.rng.next_u64("quorum");
-        let opening = Self::open_seeded(world, peers, identity, dir, publisher, lifecycle);
-        let opening = runtime::ESSENTIAL.scope(Some(lifecycle.essential.clone()), opening);
+        let opening = Self::open_seeded(world, peers, identity, dir, publisher, supervisor);
+        let opening = runtime::ESSENTIAL.scope(Some(supervisor.clone()), opening);
         Box::pin(Runtime::scope(seed, opening)).await
+    }
+
+    /// Returns the reason why the broker is not ready, which the quorum is the first to set.
+    pub(crate) fn not_ready(&self) -> NotReadyReason {
+        self.core.not_ready.clone()
     }
 
     async fn open_seeded(
@@ -274,14 +280,14 @@ impl Quorum {
         identity: Identity,
         dir: &Path,
         publisher: Publisher,
-        lifecycle: &Lifecycle,
+        supervisor: &TaskSupervisor,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
         lineage::prepare(&*world.disk, dir)?;
         let lineage_store = Rc::new(LineageStore::open(world.clone(), dir)?);
         let (node, id) = (identity.node, identity.id());
         let voters = Rc::new(voters(&publisher.latest().settings.broker, node));
         let is_voter = voters.contains_key(&id);
-        let log = LogStore::open(world.clone(), dir, lifecycle.essential.clone())?;
+        let log = LogStore::open(world.clone(), dir, supervisor.clone())?;
         let state_machine =
             StateMachine::new(world.clone(), dir, node, publisher.clone(), log.writer());
         let downgraded = state_machine.downgraded();
@@ -306,7 +312,7 @@ impl Quorum {
             raft,
             publisher,
             lineage_store,
-            not_ready: lifecycle.not_ready.clone(),
+            not_ready: NotReadyReason::default(),
             last_leader_contact_at: Rc::default(),
             observed_leader: Rc::default(),
             leadership_changed: Rc::default(),

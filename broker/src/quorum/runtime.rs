@@ -11,12 +11,11 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend, watch};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
-
-use crate::lifecycle::EssentialTasks;
+use world::TaskSupervisor;
 
 tokio::task_local! {
     /// While this is `Some`, new tasks are essential, and so are those that they spawn.
-    pub(super) static ESSENTIAL: Option<EssentialTasks>;
+    pub(super) static ESSENTIAL: Option<TaskSupervisor>;
 }
 
 /// Provides timers and tasks from the current tokio runtime, real or simulated.
@@ -41,11 +40,11 @@ impl AsyncRuntime for WorldRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let Ok(Some(essential)) = ESSENTIAL.try_with(Clone::clone) else {
+        let Ok(Some(supervisor)) = ESSENTIAL.try_with(Clone::clone) else {
             return TokioRuntime::spawn(future);
         };
-        let task = essential.clone().run(Box::pin(future));
-        TokioRuntime::spawn(ESSENTIAL.scope(Some(essential), task))
+        let task = supervisor.clone().run_essential("quorum", Box::pin(future));
+        TokioRuntime::spawn(ESSENTIAL.scope(Some(supervisor), task))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -25,15 +25,20 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) async fn run(
-    registry: Arc<Registry>,
-    log: Rc<Log>,
-    controller: ControllerChannel,
-    mut requests: mpsc::Receiver<SyncRequest>,
+    registry: &Arc<Registry>,
+    log: &Rc<Log>,
+    controller: &ControllerChannel,
+    requests: &mut mpsc::Receiver<SyncRequest>,
 ) {
     let node = Arc::clone(&registry.node);
     let connections = PeerConnections::new(&registry.node);
-    let mut follower =
-        Follower { registry, log, controller, connections, synced_at: Duration::ZERO };
+    let mut follower = Follower {
+        registry: Arc::clone(registry),
+        log: Rc::clone(log),
+        controller,
+        connections,
+        synced_at: Duration::ZERO,
+    };
     loop {
         let mut waiting = Vec::new();
         node.world.clock.timeout(POLL_INTERVAL, requests.recv_many(&mut waiting, QUEUE_MAX)).await;
@@ -44,15 +49,15 @@ pub(super) async fn run(
     }
 }
 
-struct Follower {
+struct Follower<'a> {
     registry: Arc<Registry>,
     log: Rc<Log>,
-    controller: ControllerChannel,
+    controller: &'a ControllerChannel,
     connections: PeerConnections,
     synced_at: Duration,
 }
 
-impl Follower {
+impl Follower<'_> {
     /// Reads the log to its end. If a request is waiting, also creates the topic if it is missing.
     async fn catch_up(&mut self, is_requested: bool) -> Available<()> {
         let node = Arc::clone(&self.registry.node);
@@ -113,6 +118,7 @@ impl Follower {
             && self.registry.check_writable().is_ok()
         {
             let log = Rc::clone(&self.log);
+            // Ends with the append.
             spawn_local(async move {
                 if log.append(end, vec![record]).await.is_ok() {
                     tracing::warn!(

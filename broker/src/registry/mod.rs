@@ -22,7 +22,7 @@ use schemas::registry::{
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use wire::ownership::{Actor, Change, Object, ObjectKind};
-use world::tasks::{Pool, blocking, spawn_local};
+use world::tasks::{Pool, blocking};
 
 use self::access::Access;
 pub(crate) use self::log::{Log, Position};
@@ -81,14 +81,21 @@ pub(crate) struct RegistryTasks {
 
 impl RegistryTasks {
     pub(crate) fn spawn(self, log: Log, controller: ControllerChannel) {
+        let Self { registry, syncs, writes } = self;
+        let supervisor = registry.node.supervisor.clone();
         let log = Rc::new(log);
-        spawn_local(follower::run(
-            Arc::clone(&self.registry),
-            Rc::clone(&log),
-            controller,
-            self.syncs,
-        ));
-        spawn_local(writer::run(self.registry, log, self.writes));
+        supervisor.spawn_restarting(
+            "registry-follower",
+            (Arc::clone(&registry), Rc::clone(&log), controller, syncs),
+            async |(registry, log, controller, syncs)| {
+                follower::run(registry, log, controller, syncs).await;
+            },
+        );
+        supervisor.spawn_restarting(
+            "registry-writer",
+            (registry, log, writes),
+            async |(registry, log, writes)| writer::run(registry, log, writes).await,
+        );
     }
 }
 

@@ -4,7 +4,6 @@
 //! A change is appended only if the log still ends at the position that the change was evaluated
 //! against, so no schema ID is assigned twice.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use schemas::registry::{Decision, Request, Response};
@@ -25,7 +24,7 @@ pub(super) struct Write {
     pub(super) reply: oneshot::Sender<Available<Response>>,
 }
 
-pub(super) async fn run(registry: Arc<Registry>, log: Rc<Log>, mut writes: mpsc::Receiver<Write>) {
+pub(super) async fn run(registry: &Arc<Registry>, log: &Log, writes: &mut mpsc::Receiver<Write>) {
     let connections = PeerConnections::new(&registry.node);
     while let Some(Write { request, decided, reply }) = writes.recv().await {
         if reply.is_closed() {
@@ -33,7 +32,7 @@ pub(super) async fn run(registry: Arc<Registry>, log: Rc<Log>, mut writes: mpsc:
         }
         let result = match log::leader(&registry.node) {
             Ok((leader, _)) if leader == registry.node.id => {
-                commit(&registry, &log, &request, decided).await
+                commit(registry, log, &request, decided).await
             }
             Ok((leader, _)) if decided.is_some() => {
                 let forwarded = SchemaRegistryRequest {

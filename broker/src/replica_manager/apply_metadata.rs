@@ -165,6 +165,7 @@ impl ReplicaManager {
             Err(PartitionUnavailable::BeingRemoved) => {
                 // The replica was re-added while its old files are still being deleted.
                 let replicas = Rc::clone(self);
+                // Ends after one more attempt.
                 spawn_local(async move {
                     replicas.node.world.clock.sleep(DIR_RETRY_BACKOFF).await;
                     replicas.open_if_needed(id);
@@ -188,10 +189,9 @@ impl ReplicaManager {
         self.early_rejections.borrow_mut().remove(&id);
         if let Some(offline) = self.offline.borrow_mut().remove(&id) {
             let replicas = Rc::clone(self);
-            self.node
-                .lifecycle
-                .essential
-                .spawn(async move { replicas.set_aside(offline.partition_dir).await });
+            self.node.supervisor.spawn_essential("set-log-aside", async move {
+                replicas.set_aside(offline.partition_dir).await;
+            });
         }
         let Some(partition) = self.partitions.borrow_mut().remove(&id) else { return };
         self.notify(|listener| listener.on_removed(&partition));
@@ -215,7 +215,7 @@ impl ReplicaManager {
         } else {
             self.release_topic_metrics(&partition.borrow().name().topic);
         }
-        self.node.lifecycle.essential.spawn(async move {
+        self.node.supervisor.spawn_essential("delete-log", async move {
             let _scheduled = replicas.logs.storage.schedule_deletion(job.bytes());
             // Wait for jobs that use the directory. A flush would treat a missing directory as a
             // disk failure, and a removal must not touch the files of the next log with this name.

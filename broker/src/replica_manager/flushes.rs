@@ -58,7 +58,7 @@ impl ReplicaManager {
             FlushSchedule::After(delay) => {
                 let replicas = Rc::clone(self);
                 let partition = Rc::clone(partition);
-                self.node.lifecycle.essential.spawn(async move {
+                self.node.supervisor.spawn_essential("flush-timer", async move {
                     replicas.node.world.clock.sleep(delay).await;
                     partition.borrow_mut().on_flush_timer();
                     replicas.make_durable(&partition);

@@ -302,7 +302,7 @@ impl ReplicaManager {
         // Prevent the directory from being opened before it is moved.
         self.logs.block_dir(&offline.partition_dir.partition);
         let replicas = Rc::clone(self);
-        self.node.lifecycle.essential.spawn(async move {
+        self.node.supervisor.spawn_essential("set-log-aside", async move {
             replicas.set_aside(offline.partition_dir).await;
             replicas.open_if_needed(id);
         });
@@ -325,7 +325,7 @@ impl ReplicaManager {
     ) {
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
         let name = partition.borrow().name().clone();
-        self.node.lifecycle.essential.spawn(async move {
+        self.node.supervisor.spawn_essential("delete-segments", async move {
             let storage = &replicas.logs.storage;
             let _scheduled = storage.schedule_deletion(job.bytes());
             tokio::select! {

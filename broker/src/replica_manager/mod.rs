@@ -245,7 +245,7 @@ impl ReplicaManager {
             }
         };
         let append = || partition.borrow_mut().append(batch, origin, acks, now, reply_tx);
-        if self.node.lifecycle.essential.call(append) {
+        if self.node.supervisor.call_essential("append", append) {
             self.pending_writes.borrow_mut().push(partition);
             self.writes_due.notify_one();
         }

@@ -90,6 +90,7 @@ impl ReplicaManager {
 
     fn roll_below(self: &Rc<Self>, partition: PartitionRef, offset: Offset) {
         let replicas = Rc::clone(self);
+        // Ends with the roll.
         spawn_local(async move {
             if partition.borrow().must_roll_below(offset) {
                 replicas.roll(&partition).await;

@@ -82,6 +82,7 @@ impl LocalShards for Router<ReplicaManager> {
         for index in 0..self.len() {
             let (sender, receiver) = oneshot::channel::<()>();
             self.shard(index).send(Box::new(move |_| {
+                // Ends in the next turn of the event loop.
                 world::tasks::spawn_local(async move {
                     tokio::task::yield_now().await;
                     drop(sender);

@@ -20,9 +20,11 @@ const CHECKPOINT_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Runs the pending truncations in the background, while other partitions keep replicating.
 pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, partitions: Vec<PartitionRef>) {
     if !partitions.is_empty() {
-        let essential = &replicas.node.lifecycle.essential;
+        let supervisor = &replicas.node.supervisor;
         let replicas = Rc::clone(replicas);
-        essential.spawn(async move { run_truncations(&replicas, &partitions).await });
+        supervisor.spawn_essential("truncation", async move {
+            run_truncations(&replicas, &partitions).await;
+        });
     }
 }
 
@@ -112,6 +114,7 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef, plan:
         }
         logs.log_dir.add_stray(stray_dir);
         let logs = Arc::clone(logs);
+        // Ends after one pass.
         spawn_local(async move { strays::delete_expired(&logs).await });
     }
     // Flushes were skipped during the truncation.

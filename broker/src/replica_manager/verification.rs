@@ -1,6 +1,5 @@
 //! Reads local logs in the background, so that a corrupt batch is found while other replicas still have it.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use engine::Offset;
@@ -21,7 +20,7 @@ const READ_BYTES_MIN: usize = 64 << 10;
 
 impl ReplicaManager {
     /// Verifies all logs of this shard, for ever.
-    pub(crate) async fn verify_logs(self: Rc<Self>) {
+    pub(crate) async fn verify_logs(&self) {
         loop {
             self.node.world.clock.sleep(PASS_PAUSE).await;
             let mut partitions = self.open_partitions();

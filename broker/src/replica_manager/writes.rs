@@ -72,7 +72,7 @@ impl ReplicaManager {
         partition.borrow_mut().set_write_task(true);
         self.track_files(partition);
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
-        Some(self.node.lifecycle.essential.spawn(async move {
+        Some(self.node.supervisor.spawn_essential("write", async move {
             while let Some(job) = next.take() {
                 blocking(&*replicas.node.world.tasks, job.pool(), move || job.run()).await;
                 let is_outdated = partition.borrow().is_finishing_write();

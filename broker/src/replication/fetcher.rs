@@ -113,7 +113,7 @@ impl Fetcher {
             changed: tokio::sync::Notify::new(),
             stopped: Cell::new(false),
         });
-        replicas.node.lifecycle.essential.spawn(Rc::clone(&fetcher).run());
+        replicas.node.supervisor.spawn_essential("replica-fetcher", Rc::clone(&fetcher).run());
         fetcher
     }
 

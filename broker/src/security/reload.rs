@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use auth::{Error, Source};
 use config::SecurityConfig;
-use world::tasks::{blocking, spawn_local};
+use world::TaskSupervisor;
+use world::tasks::blocking;
 use world::{Disk, Pool};
 
 use super::{Listener, Security};
@@ -46,25 +47,36 @@ impl Migration {
 
 impl Security {
     /// Starts the background tasks that the listeners need.
-    pub(crate) fn start_reloading(self: &Arc<Self>) {
+    pub(crate) fn start_reloading(self: &Arc<Self>, supervisor: &TaskSupervisor) {
         for listener in &self.listeners {
+            let context = || (Arc::clone(self), Arc::clone(listener));
             if listener.settings.protocol.tls {
-                spawn_local(Arc::clone(self).reload_periodically(Arc::clone(listener)));
+                supervisor.spawn_restarting(
+                    "tls-reload",
+                    context(),
+                    async |(security, listener)| {
+                        security.reload_periodically(listener).await;
+                    },
+                );
             }
             if listener.oauth.is_some() {
-                let (listener, world) = (Arc::clone(listener), self.world.clone());
-                spawn_local(async move {
-                    listener.oauth.as_ref().expect("checked above").keep_current(&world).await;
-                });
+                supervisor.spawn_restarting(
+                    "oauth-keys",
+                    context(),
+                    async |(security, listener)| {
+                        let oauth = listener.oauth.as_ref().expect("checked above");
+                        oauth.keep_current(&security.world).await;
+                    },
+                );
             }
         }
     }
 
-    async fn reload_periodically(self: Arc<Self>, listener: Arc<Listener>) {
+    async fn reload_periodically(self: &Arc<Self>, listener: &Arc<Listener>) {
         let mut last = Ok(());
         loop {
             self.world.clock.sleep(INTERVAL).await;
-            let shared = (Arc::clone(&self), Arc::clone(&listener));
+            let shared = (Arc::clone(self), Arc::clone(listener));
             let result =
                 blocking(&*self.world.tasks, Pool::Read, move || shared.0.reload(&shared.1)).await;
             listener.reload_failed.store(result.is_err(), Ordering::Relaxed);

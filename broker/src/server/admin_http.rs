@@ -12,7 +12,6 @@ use axum::routing::get;
 use hyper_util::service::TowerToHyperService;
 use tokio::sync::{mpsc, oneshot};
 use world::Clock;
-use world::tasks::spawn_local;
 
 use crate::exporter::{self, Exporter};
 use crate::lifecycle::Phase;
@@ -30,7 +29,10 @@ pub(crate) async fn serve(listener: Box<dyn world::Listener>, exporter: Arc<Expo
         .route("/metrics", get(move || scrape(scrape_tx)))
         .with_state(Arc::clone(&exporter.readiness));
     // Render metrics in a separate task, so that probes are served even if a scrape fails.
-    spawn_local(exporter::serve_scrapes(exporter, scrape_rx));
+    let supervisor = exporter.node.supervisor.clone();
+    supervisor.spawn_restarting("metrics", (exporter, scrape_rx), async |(exporter, requests)| {
+        exporter::serve_scrapes(exporter, requests).await;
+    });
     http1::probes::serve(listener, TowerToHyperService::new(router), clock).await;
 }
 
@@ -67,7 +69,7 @@ async fn started(State(readiness): State<Arc<Readiness>>) -> (StatusCode, String
 /// Requests the page from a single task, so that concurrent scrapes do not multiply the work.
 async fn scrape(scrape_tx: mpsc::Sender<oneshot::Sender<String>>) -> impl IntoResponse {
     let (reply_tx, page) = oneshot::channel();
-    // If the rendering task has ended, the reply channel closes and the client gets a 503.
+    // If the rendering task panics, the reply channel closes and the client gets a 503.
     let _ = scrape_tx.send(reply_tx).await;
     let page = page.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
     page.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))

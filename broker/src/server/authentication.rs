@@ -16,7 +16,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use wire::ApiKey;
 use wire::frame::RequestHead;
 use world::Stream;
-use world::tasks::spawn_local;
 
 use crate::api::{self, ConnectionContext};
 use crate::net::{CloseReason, Reply};
@@ -239,15 +238,18 @@ pub(super) fn watch_credentials(node: &Node) {
     if !node.security.listeners.iter().any(|it| it.settings.protocol.sasl) {
         return;
     }
-    let (security, mut states) = (Arc::clone(&node.security), node.states());
-    spawn_local(async move {
+    let context = (Arc::clone(&node.security), node.states());
+    node.supervisor.spawn_restarting("credential-changes", context, async |(security, states)| {
         let mut previous = SecurityImage::default();
-        while states.changed().await.is_ok() {
-            let current = states.borrow().image.security().clone();
+        loop {
+            let current = states.borrow_and_update().image.security().clone();
             if !Arc::ptr_eq(&previous.credentials, &current.credentials) {
                 security.warn_about_hidden_credentials(&previous, &current);
                 previous = current;
                 security.recheck_connections();
+            }
+            if states.changed().await.is_err() {
+                return;
             }
         }
     });

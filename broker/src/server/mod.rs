@@ -27,14 +27,13 @@ use config::Settings;
 use storage::Checkpoint;
 use tokio::sync::mpsc;
 use world::clock::LocalFuture;
-use world::{Bucket, World, watch};
+use world::{Bucket, TaskSupervisor, World, watch};
 
 use self::listeners::bind_http;
 use crate::api::{Apis, LogLevels};
 use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel, wait_until_safe};
 use crate::data_dir::DataDir;
-use crate::lifecycle::PANIC_MESSAGE;
 use crate::log_manager::LogManager;
 use crate::node::Node;
 use crate::quorum::Leadership;
@@ -143,13 +142,13 @@ impl Broker {
 /// Completes with the reason when the disk fails, for either the logs or the metadata, or an essential task panics.
 fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
     let (leaderships, failure) = (logs.node.leaderships(), logs.disk_failure.clone());
-    let essential = logs.node.lifecycle.essential.clone();
+    let supervisor = logs.node.supervisor.clone();
     let logs = Arc::downgrade(logs);
     async move {
         tokio::select! {
             biased;
             reason = quorum_failed(leaderships) => {
-                if essential.has_panicked() { PANIC_MESSAGE.to_owned() } else { reason }
+                supervisor.failed_task().map_or(reason, panic_reason)
             }
             reason = failure.wait() => {
                 if let Some(logs) = logs.upgrade() {
@@ -157,9 +156,15 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
                 }
                 format!("this broker's disk has failed: {reason}")
             }
-            () = essential.panicked() => PANIC_MESSAGE.to_owned(),
+            task = supervisor.failed() => panic_reason(task),
         }
     }
+}
+
+fn panic_reason(task: &str) -> String {
+    format!(
+        "an essential task has panicked: {task}; hint: restart the broker, and report the panic in its log as a bug"
+    )
 }
 
 async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> String {
@@ -196,6 +201,11 @@ impl RunningBroker {
                 node.world.clock.sleep(STARTUP_POLL_INTERVAL).await;
             }
         })
+    }
+
+    /// Returns the supervisor for tasks that belong to this broker.
+    pub fn supervisor(&self) -> &TaskSupervisor {
+        &self.node.supervisor
     }
 
     /// Returns the listener names and their bound addresses.
@@ -258,16 +268,16 @@ impl RunningBroker {
     }
 
     async fn shut_down(mut self) -> io::Result<()> {
-        let essential = self.node.lifecycle.essential.clone();
+        let supervisor = self.node.supervisor.clone();
         // A shard may wait forever for a task that has panicked.
         let closed = tokio::select! {
             biased;
-            () = essential.panicked() => None,
+            _ = supervisor.failed() => None,
             closed = self.close_shards_and_quorum() => Some(closed),
         };
         // The contents of a failed disk are unknown, so the next process must not trust them.
         self.logs.mark_unclean_if_disk_failed();
-        let Some(closed) = closed.filter(|_| !essential.has_panicked()) else {
+        let Some(closed) = closed.filter(|_| supervisor.failed_task().is_none()) else {
             self.kill().await;
             return Err(io::Error::other("an essential task has panicked"));
         };

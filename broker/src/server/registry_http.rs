@@ -110,7 +110,7 @@ impl Port {
     /// Accepts connections on this thread until the broker stops.
     pub(super) fn start(self, registry: Arc<Registry>) -> Accepted {
         let ((sender, connections), node) = (mpsc::channel(64), Arc::clone(&registry.node));
-        spawn_local(async move {
+        registry.node.supervisor.spawn_essential("registry-listener", async move {
             let mut stopping = node.lifecycle.stopping();
             let forward = async |incoming| drop(sender.send(incoming).await);
             tokio::select! {
@@ -159,6 +159,7 @@ impl Accepted {
                 authorization: RefCell::default(),
                 server: Rc::clone(&server),
             };
+            // Ends with the connection.
             spawn_local(async move {
                 tokio::select! {
                     biased;

@@ -93,6 +93,7 @@ pub(super) async fn accept_on(
         let name = Arc::clone(&name);
         let server = Arc::clone(&acceptor);
         let job: Job<Shard> = Box::new(move |shard| {
+            // Ends with the connection.
             spawn_local(serve_on(server, Rc::clone(shard), name, incoming, delay));
         });
         acceptor.shards.shard(next_shard).send(job);
@@ -251,6 +252,7 @@ fn migrate(
     let shards = guard.server.shards.clone();
     shards.shard(shard).send(Box::new(move |shard| {
         let context = Rc::new(context.attach(Rc::clone(shard)));
+        // Ends with the connection.
         spawn_local(run(guard, context, stream, transport, buffered));
     }));
 }

@@ -9,8 +9,7 @@ use config::{BrokerConfig, Restore, Settings};
 use engine::BrokerId;
 use storage::LogDir;
 use wire::Uuid;
-use world::tasks::spawn_local;
-use world::{Bucket, World};
+use world::{Bucket, TaskSupervisor, World};
 
 use super::listeners::{advertised, bind, bind_http, check_controller_is_local};
 use super::registry_http::Port;
@@ -71,7 +70,7 @@ pub(super) async fn start_broker(
     };
     let (node, quorum, quorum_ref) =
         open_quorum(world, &settings, &data_dir, shard_count, security).await?;
-    node.security.start_reloading();
+    node.security.start_reloading(&node.supervisor);
     super::authentication::watch_credentials(&node);
     let world = &node.world;
     let (tiers, executor) =
@@ -88,7 +87,7 @@ pub(super) async fn start_broker(
     let session_source = Arc::clone(&broker_lifecycle);
     controller.spawn_tasks(move || session_source.longest_session(), replicas.clone());
     if let Some(executor) = executor {
-        start_remote_storage(executor, &tiers, &controller, &broker);
+        tier::spawn_tasks(executor, &tiers, &controller);
     }
 
     let (registry, registry_tasks) = Registry::new(&node).unzip();
@@ -131,14 +130,15 @@ pub(super) async fn start_broker(
         previous_epoch: previous.epoch,
     };
     for (name, listener) in listeners {
-        node.lifecycle.essential.spawn(accept_on(Arc::clone(&server), name.into(), listener));
+        let accept = accept_on(Arc::clone(&server), name.into(), listener);
+        node.supervisor.spawn_essential("listener", accept);
     }
     tokio::select! {
         biased;
         reason = failed(&builder.logs) => return Err(StartError::Metadata(reason)),
         joined = join_cluster(&builder, registration, &data_dir.path, pending_shards) => joined?,
     }
-    spawn_local(start_serving(builder.clone()));
+    node.supervisor.spawn_essential("start-serving", start_serving(builder.clone()));
     let ShardBuilder { logs, membership: broker_lifecycle, controller, .. } = builder;
     let apis = Arc::clone(&server.apis);
     Ok(RunningBroker {
@@ -194,17 +194,18 @@ async fn open_quorum(
     let (publisher, states, recent) = Publisher::new(State::new(settings));
     let identity =
         Identity { cluster_id: Arc::clone(&cluster_id), node: id, directory: data_dir.directory };
-    let (lifecycle, peers) =
-        (Lifecycle::new(), PeerConnector::new(world.clone(), id, Arc::clone(&security)));
+    let supervisor = TaskSupervisor::new(&world);
+    let peers = PeerConnector::new(world.clone(), id, Arc::clone(&security));
     let dir = data_dir.metadata_dir();
     let (quorum, quorum_ref) =
-        Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, &lifecycle).await?;
+        Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, &supervisor).await?;
     let (leaderships, applied) = (quorum.leaderships(), AppliedMetadataOffset::new(shard_count));
     let node = Node {
         world,
         id,
         cluster_id,
-        lifecycle,
+        lifecycle: Lifecycle::new(quorum.not_ready()),
+        supervisor,
         peers,
         security,
         states,
@@ -215,29 +216,6 @@ async fn open_quorum(
     Ok((Arc::new(node), quorum, quorum_ref))
 }
 
-fn start_remote_storage(
-    executor: tier::RequestExecutor,
-    tiers: &Arc<TieredStorage>,
-    controller: &Arc<ActiveController>,
-    broker: &BrokerConfig,
-) {
-    controller.node.lifecycle.essential.spawn(executor.run());
-    spawn_local(tier::start_first_incarnation(Arc::clone(controller)));
-    spawn_local(tier::collect_deleted_topics(Arc::clone(tiers), Arc::clone(controller)));
-    spawn_local(tier::collect_replication_objects(Arc::clone(tiers), Arc::clone(controller)));
-    spawn_local(Arc::clone(tiers).monitor_disk_space());
-    tiers.use_topic_names(&controller.node);
-    spawn_local(Arc::clone(tiers).expire_unused());
-    spawn_local(tier::watch_damage(Arc::clone(tiers), Arc::clone(&controller.node)));
-    spawn_local(tier::keep_restorable(Arc::clone(tiers), Arc::clone(&controller.node)));
-    if broker.tier_restore == Restore::Full {
-        spawn_local(tier::restore(Arc::clone(tiers), Arc::clone(controller)));
-    } else {
-        // Run this regardless of the current settings, because a read-only copy remains one.
-        spawn_local(tier::run_read_only_copy(Arc::clone(tiers), Arc::clone(controller)));
-    }
-}
-
 /// Runs the schema registry on the last shard. On the control thread, its TLS handshakes would delay heartbeats.
 fn start_registry(builder: &ShardBuilder, tasks: RegistryTasks, port: Option<Port>) {
     let ShardBuilder { controller, registry, routers: Routers { shards, .. }, .. } =
@@ -246,7 +224,7 @@ fn start_registry(builder: &ShardBuilder, tasks: RegistryTasks, port: Option<Por
     shards.shard(shards.len() - 1).send(Box::new(move |shard| {
         tasks.spawn(shard.registry_log(), ControllerChannel::new(&controller));
         if let Some(incoming) = incoming {
-            spawn_local(incoming.serve());
+            controller.node.supervisor.spawn_essential("registry-connections", incoming.serve());
         }
     }));
 }
@@ -284,8 +262,9 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
         group_memory,
         offset_memory: builder.offset_memory.clone(),
     });
-    spawn_local(admin_http::serve(listener, Arc::clone(&exporter)));
-    spawn_local(run_lag_monitor(exporter));
+    let supervisor = &builder.logs.node.supervisor;
+    supervisor.spawn_essential("http-listener", admin_http::serve(listener, Arc::clone(&exporter)));
+    supervisor.spawn_restarting("group-lag", exporter, async |it| run_lag_monitor(it).await);
 }
 
 /// Returns a random ID that distinguishes this process from others of the same broker.
@@ -324,18 +303,18 @@ async fn join_cluster(
         .map_err(StartError::BrokerEpoch)?;
     logs.log_dir.record_boot_id();
     logs.log_dir.clear_damage_markers();
-    node.lifecycle.essential.spawn(journal::start(Arc::clone(logs)).await);
-    node.lifecycle
-        .essential
-        .spawn(run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints)));
+    node.supervisor.spawn_essential("journal", journal::start(Arc::clone(logs)).await);
+    let write_checkpoints = run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints));
+    node.supervisor.spawn_essential("checkpoints", write_checkpoints);
     broker_lifecycle.set_ready_to_unfence();
-    node.lifecycle.essential.spawn(run_heartbeats(
+    let heartbeats = run_heartbeats(
         Arc::clone(broker_lifecycle),
         channel,
         registration,
         data_dir.to_owned(),
         logs.disk_failure.clone(),
-    ));
+    );
+    node.supervisor.spawn_essential("heartbeats", heartbeats);
     wait_until_unfenced(broker_lifecycle).await;
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! This module builds the services and passes changes of the partition table on to them.
 
 mod inbox;
+mod tasks;
 mod thread;
 
 use std::cell::RefCell;

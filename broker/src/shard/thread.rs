@@ -7,16 +7,15 @@ use std::time::Duration;
 
 use storage::Checkpoint;
 use tokio::sync::oneshot;
-use world::tasks::{ShardHandle, ShardMain, spawn_local};
+use world::tasks::{ShardHandle, ShardMain};
 
 use super::inbox::Inbox;
-use super::{Shard, ShardBuilder};
-use crate::controller::ActiveController;
-use crate::controller_client::ControllerChannel;
-use crate::log_manager::strays;
+use super::{Shard, ShardBuilder, tasks};
 use crate::metadata::State;
 use crate::net::{ConnectionQuotas, until_true};
-use crate::{mirror, replication, share, tier};
+
+/// How often a shard frees the request buffers that it keeps for reuse.
+const BUFFER_RELEASE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The running shards, each with its thread handle and a receiver for its final checkpoints.
 pub(crate) type RunningShards = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>;
@@ -42,9 +41,9 @@ pub(crate) fn start_shards(
         let (builder, connections) = (builder.clone(), Arc::clone(connections));
         let main: ShardMain = Box::new(move || {
             let loading = (state_rx, loaded_tx);
-            let essential = builder.logs.node.lifecycle.essential.clone();
+            let supervisor = builder.logs.node.supervisor.clone();
             let shard = run_shard(index, builder, connections, inbox, loading, checkpoints_tx);
-            Box::pin(essential.run(Box::pin(shard)))
+            Box::pin(supervisor.run_essential("shard", Box::pin(shard)))
         });
         mains.push(main);
         checkpoints.push(checkpoints_rx);
@@ -100,12 +99,21 @@ async fn shard_main(
 ) {
     let controller = Arc::clone(&builder.controller);
     let shard = builder.build(index);
-    spawn_local(release_frame_buffers(Rc::clone(&shard)));
+    let supervisor = &shard.replicas.node.supervisor;
+    supervisor.spawn_periodic(
+        "frame-buffers",
+        BUFFER_RELEASE_INTERVAL,
+        Rc::clone(&shard),
+        async |shard| {
+            shard.frame_buffers.borrow_mut().clear();
+        },
+    );
     let loading = Rc::clone(&shard);
-    spawn_local(async move {
+    supervisor.spawn_essential("load-logs", async move {
         // The sender is dropped if startup fails.
         if let Ok(state) = state_rx.await {
-            load_shard(&loading, &controller, state).await;
+            loading.replicas.load(&state).await;
+            tasks::spawn(&loading, &controller, state);
             let _ = loaded.send(());
         }
     });
@@ -127,63 +135,6 @@ async fn shard_main(
     shard.transactions.coordinator.close();
     shard.replication.close();
     let _ = checkpoints_tx.send(shard.replicas.close().await);
-}
-
-/// Opens the shard's logs and starts its background tasks.
-async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state: Arc<State>) {
-    let replicas = &shard.replicas;
-    replicas.load(&state).await;
-    let essential = &replicas.node.lifecycle.essential;
-    essential.spawn(Rc::clone(replicas).run_writer());
-    essential.spawn(Rc::clone(replicas).run_periodic_flush());
-    essential.spawn(Rc::clone(replicas).run_journal_syncs());
-    essential.spawn(Rc::clone(replicas).run_writeback());
-    essential.spawn(Rc::clone(replicas).run_housekeeping());
-    essential.spawn(Rc::clone(replicas).checkpoint_by_bytes());
-    essential.spawn(Rc::clone(replicas).expire_read_caches());
-    essential.spawn(Rc::clone(replicas).run_log_cleaner());
-    spawn_local(Rc::clone(replicas).verify_logs());
-    essential.spawn(replication::run_isr_updates(
-        Rc::clone(replicas),
-        ControllerChannel::new(controller),
-    ));
-    spawn_local(replication::replace_corrupt_replicas(
-        Rc::clone(replicas),
-        ControllerChannel::new(controller),
-    ));
-    essential.spawn(tier::run_remote_tasks(Rc::clone(&shard.remote_log)));
-    spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
-    spawn_local(share::load_unattended(Rc::clone(&shard.share)));
-    essential.spawn(Rc::clone(replicas).apply_metadata(state));
-    shard.mirrors.start();
-    if replicas.index == replicas.router.len() - 1 {
-        // On the control thread, TLS handshakes with the sources would delay heartbeats.
-        spawn_local(mirror::supervise(Arc::clone(controller), Arc::clone(&shard.mirrors.shared)));
-    }
-    if replicas.index == 0 {
-        spawn_local(tier::pace(Arc::clone(&shard.remote_log.tiers), Arc::clone(&replicas.logs)));
-        if shard.remote_log.tiers.is_enabled() {
-            spawn_local(tier::request_repairs(Rc::clone(&shard.remote_log)));
-            spawn_local(crate::staging::run(
-                Rc::clone(replicas),
-                Arc::clone(&shard.remote_log.tiers),
-            ));
-        }
-        essential.spawn(tier::reclaim_space(
-            Rc::clone(replicas),
-            Arc::clone(&shard.remote_log.tiers),
-            Rc::clone(&shard.channel),
-        ));
-        spawn_local(strays::run_cleanup(Arc::clone(&replicas.logs)));
-    }
-}
-
-async fn release_frame_buffers(shard: Rc<Shard>) {
-    const INTERVAL: Duration = Duration::from_secs(2);
-    loop {
-        shard.replicas.node.world.clock.sleep(INTERVAL).await;
-        shard.frame_buffers.borrow_mut().clear();
-    }
 }
 
 /// Waits for running requests to complete, up to the shutdown timeout.

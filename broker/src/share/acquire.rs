@@ -127,6 +127,7 @@ impl ShareRead {
         let clock = Arc::clone(&share.replicas.node.world.clock);
         let memory = self.memory.clone();
         let wait = Arc::downgrade(&self.wait);
+        // Ends with the request, at the latest.
         spawn_local(async move {
             while wait.strong_count() > 0 && !memory.allows_excess(excess) {
                 clock.sleep(MEMORY_POLL_INTERVAL).await;

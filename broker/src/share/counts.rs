@@ -149,6 +149,7 @@ impl SharePartitions {
             let settings = Arc::clone(&settings);
             let start = move |owner: &Rc<Self>| {
                 let owner = Rc::clone(owner);
+                // Ends with the count.
                 spawn_local(async move {
                     match owner.count_owned(id, &group, &settings, &stored).await {
                         Ok(counts) => _ = sender.send(counts),

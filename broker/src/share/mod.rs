@@ -195,6 +195,7 @@ impl SharePartitions {
             .entry(id)
             .or_default()
             .insert(Arc::clone(group), Rc::clone(&partition));
+        // Ends when the partition is unloaded, which a panic also brings about.
         spawn_local(persist::run(Rc::clone(self), Rc::clone(&partition)));
         Ok(partition)
     }

@@ -3,6 +3,7 @@
 //! One snapshot is written at a time and covers all acknowledgements that arrived during the previous write. Members
 //! keep acquiring records meanwhile, unless a write has failed.
 
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use config::ShareOffsetReset;
 use engine::Offset;
 use engine::group::ClusterView;
 use engine::share::{ShareError, SharePartition, Snapshot};
+use futures_util::FutureExt;
 use wire::ErrorCode;
 use wire::queue::JobTotals;
 
@@ -28,12 +30,18 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(share: Rc<SharePartitions>, partition: Rc<LedPartition>) {
     let writer = StateWriter { share: &share, partition: &partition };
-    let result = tokio::select! {
-        biased;
-        () = partition.closed.notified() => Ok(()),
-        result = writer.run() => result,
-        never = dead_letters::run(&share, &partition) => match never {},
+    let work = async {
+        tokio::select! {
+            biased;
+            () = partition.closed.notified() => Ok(()),
+            result = writer.run() => result,
+            never = dead_letters::run(&share, &partition) => match never {},
+        }
     };
+    // The state in memory cannot be trusted after a panic, so the next fetch loads the stored one.
+    let result = AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|_| {
+        Err(ShareError::new(ErrorCode::UnknownServerError, "its task has panicked"))
+    });
     if let Err(error) = result {
         let (group, name) = (&partition.group, partition.replica.borrow().name().clone());
         if error.code == ErrorCode::FencedStateEpoch {

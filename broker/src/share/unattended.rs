@@ -19,7 +19,7 @@ const RESUME_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Asks partition leaders to load the share partitions that have pending dead letters.
 /// Covers the groups that this shard coordinates, and runs forever.
-pub(crate) async fn load_unattended(share: Rc<SharePartitions>) {
+pub(crate) async fn load_unattended(share: &Rc<SharePartitions>) {
     let (clock, mut resumed) =
         (&share.replicas.node.world.clock, std::collections::BTreeMap::new());
     loop {
@@ -31,7 +31,7 @@ pub(crate) async fn load_unattended(share: Rc<SharePartitions>) {
                     continue;
                 }
                 let (group, (topic, index)) = key.clone();
-                match load_on_leader(&share, group, PartitionId { topic, index }).await {
+                match load_on_leader(share, group, PartitionId { topic, index }).await {
                     Ok(()) => _ = resumed.insert(key, clock.tick()),
                     Err(error) => tracing::debug!(%error, "cannot load a share partition"),
                 }

@@ -48,8 +48,8 @@ struct CollectorState {
 /// Runs forever if a bucket is configured. Brokers other than the active controller only check the
 /// bucket's ownership.
 pub(crate) async fn collect_deleted_topics(
-    tiers: Arc<TieredStorage>,
-    active_controller: Arc<ActiveController>,
+    tiers: &Arc<TieredStorage>,
+    active_controller: &Arc<ActiveController>,
 ) {
     if !tiers.is_enabled() {
         return;
@@ -76,7 +76,7 @@ pub(crate) async fn collect_deleted_topics(
             last_state: active_controller.node.state(),
         });
         collector.on_metadata(active_controller.node.state(), now, tiers.grace);
-        if let Err(error) = collector.collect_due(&tiers, &active_controller, now).await {
+        if let Err(error) = collector.collect_due(tiers, active_controller, now).await {
             tracing::debug!(
                 %error,
                 "cannot remove objects of deleted topics from the bucket; will retry"

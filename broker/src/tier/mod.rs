@@ -62,6 +62,7 @@ mod requests;
 mod reset;
 mod restore;
 mod task_state;
+mod tasks;
 mod upload;
 mod verify;
 
@@ -82,18 +83,15 @@ use world::{Bucket, Rng, Tasks, World};
 pub(crate) use cache::Load;
 pub(crate) use damage::probe::{PROBE_COPIES, request_repairs};
 pub(crate) use damage::scrub::scrub;
-pub(crate) use damage::watch::watch_damage;
-pub(crate) use deleted_topics::collect_deleted_topics;
 pub(crate) use disk::reclaim::{UPLOAD_FIRST, UPLOAD_NOW, reclaim_space};
-pub(crate) use owner::start_first_incarnation;
 pub(crate) use read::{RemoteOffsetQuery, RemoteReadError, RemoteRecords};
 pub(crate) use remote_log_manager::{RemoteLogManager, request_orphan_cleanup, run_remote_tasks};
-pub(crate) use requests::replication::collect_replication_objects;
 pub(crate) use requests::{RequestExecutor, RequestStats};
 pub(crate) use reset::reset_to_remote_end;
-pub(crate) use restore::check::{RestoreReport, keep_restorable};
+pub(crate) use restore::check::RestoreReport;
+pub(crate) use restore::cluster_id_to_restore;
 pub(crate) use restore::retention::{DEFAULT_RETENTION, DefaultRetention};
-pub(crate) use restore::{cluster_id_to_restore, restore, run_read_only_copy};
+pub(crate) use tasks::spawn_tasks;
 pub(crate) use verify::VerifyResult;
 
 use self::cache::Cache;
@@ -115,8 +113,6 @@ const LOADING_BYTES_MAX: usize = 256 << 20;
 const DISK_WRITES_MAX: usize = 4;
 /// The number of downloads of manifests and indexes that one topic leaves to the others.
 const SPARE_INDEX_LOADS: usize = 2;
-/// How often unused parts, turns and failures are dropped.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The broker's handle to remote storage, shared by all threads.
 pub(crate) struct TieredStorage {
@@ -259,11 +255,6 @@ impl TieredStorage {
         self.disk_cache.disabled_reason()
     }
 
-    /// Drops the disk cache whenever the logs need its space. Never returns.
-    pub(crate) async fn monitor_disk_space(self: Arc<Self>) {
-        Arc::clone(&self.disk_cache).monitor_disk_space().await;
-    }
-
     /// Suspends writes and deletions for `reason`, or resumes them for `None`. Returns the reason
     /// if it has changed.
     fn set_fence(&self, reason: Option<String>) -> Option<String> {
@@ -298,15 +289,12 @@ impl TieredStorage {
         self.requests.node.get_or_init(|| Arc::clone(node));
     }
 
-    /// Drops what readers have left behind. Never returns.
-    pub(crate) async fn expire_unused(self: Arc<Self>) {
-        loop {
-            self.clock.sleep(EXPIRY_INTERVAL).await;
-            let now = self.clock.tick();
-            self.records.expire(now);
-            self.turns().expire(now);
-            self.requests.expire_failures(now);
-        }
+    /// Drops what readers have left behind.
+    fn expire_unused(&self) {
+        let now = self.clock.tick();
+        self.records.expire(now);
+        self.turns().expire(now);
+        self.requests.expire_failures(now);
     }
 
     fn turns(&self) -> MutexGuard<'_, Turns> {

@@ -17,7 +17,6 @@
 //! that awaits a restore has none until it is restored ([`mod@super::restore`]), so it cannot
 //! delete the data beforehand.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,7 +34,7 @@ const PREVIOUS_MAX: usize = 8;
 /// The maximum number of attempts to claim a concurrently changing owner object.
 const CLAIM_ATTEMPTS: usize = 5;
 /// How often to check whether the first incarnation can start.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// What to do about brokers that another instance has replaced. Their manifests may name objects that it has deleted,
 /// and they would delete its objects as orphans.
 const CONTINUE_HINT: &str = "stop one of the two instances; to continue from the bucket's data, start brokers with \
@@ -153,26 +152,23 @@ fn parse(object: &[u8]) -> Result<Owner, BucketError> {
         .ok_or_else(|| BucketError::Refused(format!("the object {KEY} cannot be read")))
 }
 
-/// Starts the cluster's first incarnation as soon as that is possible. Never returns, because a
+/// Starts the cluster's first incarnation if that is possible. It runs periodically, because a
 /// feature level downgrade can remove the incarnation.
-pub(crate) async fn start_first_incarnation(active_controller: Arc<ActiveController>) {
+pub(crate) async fn start_first_incarnation(active_controller: &ActiveController) {
     let node = &active_controller.node;
-    loop {
-        node.world.clock.sleep(POLL_INTERVAL).await;
-        let can_start = {
-            let image = &node.state().image;
-            image.incarnation().is_none()
-                && !image.is_read_only_copy()
-                && image.check_tiered_storage().is_ok()
-        };
-        if can_start && node.leadership().is_active {
-            let id = new_id(node);
-            // A failed commit is retried in the next iteration.
-            let _ = active_controller
-                .control
-                .decide(move |controller| controller.start_first_incarnation(id))
-                .await;
-        }
+    let can_start = {
+        let image = &node.state().image;
+        image.incarnation().is_none()
+            && !image.is_read_only_copy()
+            && image.check_tiered_storage().is_ok()
+    };
+    if can_start && node.leadership().is_active {
+        let id = new_id(node);
+        // A failed commit is retried in the next round.
+        let _ = active_controller
+            .control
+            .decide(move |controller| controller.start_first_incarnation(id))
+            .await;
     }
 }
 

@@ -21,6 +21,7 @@ use world::tasks::spawn_local;
 use super::TieredStorage;
 use super::commit::ManifestCommitError;
 use super::compact::CompactionPass;
+use super::disk::retention;
 use super::manifest_draft::{LogSnapshot, ManifestDraft, RemoteTaskError};
 use super::read::RemoteReadError;
 use super::requests::BucketOperation;
@@ -67,7 +68,12 @@ pub(crate) async fn run_remote_tasks(manager: Rc<RemoteLogManager>) {
     if !tiers.is_enabled() {
         return;
     }
-    spawn_local(super::disk::retention::confirm_expired_copies(Rc::clone(&manager)));
+    replicas.node.supervisor.spawn_periodic(
+        "expired-local-copies",
+        retention::POLL_INTERVAL,
+        Rc::clone(&manager),
+        async |manager| retention::confirm_expired_copies(manager).await,
+    );
     loop {
         replicas.node.world.clock.sleep(POLL_INTERVAL).await;
         tiers.rates.configure(&replicas.node.state().settings.broker);
@@ -120,6 +126,7 @@ impl RemoteLogManager {
     fn poll(self: &Rc<Self>, partition: &PartitionRef) {
         if self.try_claim_cycle(partition) {
             let (manager, partition) = (Rc::clone(self), Rc::clone(partition));
+            // Ends when no cycle is due.
             spawn_local(async move { manager.run_cycles(&partition).await });
         }
     }
@@ -146,6 +153,7 @@ impl RemoteLogManager {
         }
         if must_roll {
             let (replicas, partition) = (Rc::clone(replicas), Rc::clone(partition));
+            // Ends with the roll.
             spawn_local(async move {
                 replicas.roll(&partition).await;
                 flush(&replicas.logs, &partition);

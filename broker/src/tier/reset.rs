@@ -37,9 +37,9 @@ pub(crate) fn reset_to_remote_end(manager: &Rc<RemoteLogManager>, partition: &Pa
     if !partition.borrow_mut().try_claim_remote_check() {
         return;
     }
-    let essential = &manager.replicas.node.lifecycle.essential;
+    let supervisor = &manager.replicas.node.supervisor;
     let (manager, partition) = (Rc::clone(manager), Rc::clone(partition));
-    essential.spawn(async move {
+    supervisor.spawn_essential("remote-check", async move {
         let mut warned = false;
         while partition.borrow_mut().continue_remote_check() {
             match try_reset(&manager, &partition).await {

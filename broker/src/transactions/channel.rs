@@ -106,6 +106,7 @@ impl<T: Batched> Channel<T> {
             && let Some(index) = destination.idle.pop()
         {
             let peer = Peer { manager: Rc::clone(manager), broker, index };
+            // Ends when the queue is empty.
             spawn_local(drain(Rc::clone(shared), peer));
         }
         let (sender, receiver) = oneshot::channel();

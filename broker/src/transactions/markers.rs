@@ -121,10 +121,9 @@ impl Batched for PartitionMarker {
 }
 
 /// Writes the markers of a decided transaction, then reports that to the coordinator.
-pub(super) async fn complete(manager: Rc<TransactionManager>, term: Term, decision: Markers) {
+pub(super) async fn complete(manager: &Rc<TransactionManager>, term: &Term, decision: &Markers) {
     let partitions = decision.partitions.iter();
-    join_all(partitions.map(|partition| deliver_by_name(&manager, &term, &decision, partition)))
-        .await;
+    join_all(partitions.map(|partition| deliver_by_name(manager, term, decision, partition))).await;
     while term.is_current() {
         let request = Request {
             id: Arc::clone(&decision.id),

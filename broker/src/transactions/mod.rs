@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use engine::txn::{Operation, Reply, Request, Transactions};
 use wire::ErrorCode;
-use world::tasks::spawn_local;
 
 use self::add_partitions::PartitionCheck;
 use self::channel::Channel;
@@ -62,7 +61,14 @@ impl TransactionManager {
             let manager = Weak::clone(manager);
             let on_decided = move |term, decision| {
                 if let Some(manager) = manager.upgrade() {
-                    spawn_local(markers::complete(manager, term, decision));
+                    let supervisor = manager.replicas.node.supervisor.clone();
+                    supervisor.spawn_restarting(
+                        "transaction-markers",
+                        (manager, term, decision),
+                        async |(manager, term, decision)| {
+                            markers::complete(manager, term, decision).await;
+                        },
+                    );
                 }
             };
             let coordinator = Coordinator::new(

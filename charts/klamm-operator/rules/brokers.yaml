@@ -104,6 +104,15 @@ groups:
           description: These restarts were not planned. Common causes are running out of memory and a failing disk.
           runbook_url: docs/runbooks/broker-restarts.md
 
+      - alert: KlammTaskRestarts
+        expr: |
+          sum by (namespace, klamm_io_cluster, task) (increase(klamm_task_restarts_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The task {{ $labels.task }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has panicked
+          description: The broker has restarted it. While it keeps panicking, its work is not done.
+          runbook_url: docs/runbooks/task-restarts.md
+
       - alert: KlammPartitionsUnderReplicated
         expr: |
           sum by (namespace, klamm_io_cluster) (klamm_under_replicated_partitions) > 0

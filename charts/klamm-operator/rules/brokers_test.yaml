@@ -19,6 +19,8 @@ tests:
       - {series: 'klamm_cluster_brokers{klamm_io_cluster="broker missing",state="fenced"}', values: '1x480'}
       - series: 'klamm_process_start_time_seconds{klamm_io_cluster="restarts",pod="demo-1",instance="a"}'
         values: '0x430 25900x9 26500x9 27100x9 27700x19'
+      - {series: 'klamm_task_restarts_total{klamm_io_cluster="task panics",task="balancer"}', values: '0x450 1x29'}
+      - {series: 'klamm_task_restarts_total{klamm_io_cluster="old panic",task="balancer"}', values: '0x400 1x79'}
       - {series: 'klamm_under_replicated_partitions{klamm_io_cluster="under-replicated"}', values: '3x480'}
       - {series: 'klamm_disruption_lease{klamm_io_cluster="restart stuck",broker="2"}', values: '1x480'}
       - {series: 'klamm_quorum_voter_lag_entries{klamm_io_cluster="voter behind",voter="3"}', values: '500x480'}
@@ -138,6 +140,7 @@ tests:
           - {value: 1, labels: '{alertname="KlammNoController",klamm_io_cluster="all away"}'}
           - {value: 1, labels: '{alertname="KlammBrokerMissing",klamm_io_cluster="broker missing"}'}
           - {value: 1, labels: '{alertname="KlammBrokerRestarts",klamm_io_cluster="restarts"}'}
+          - {value: 1, labels: '{alertname="KlammTaskRestarts",klamm_io_cluster="task panics"}'}
           - {value: 1, labels: '{alertname="KlammPartitionsUnderReplicated",klamm_io_cluster="under-replicated"}'}
           - {value: 1, labels: '{alertname="KlammRestartStuck",klamm_io_cluster="restart stuck"}'}
           - {value: 1, labels: '{alertname="KlammVoterBehind",klamm_io_cluster="voter behind"}'}

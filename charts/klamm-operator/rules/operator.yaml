@@ -20,6 +20,15 @@ groups:
             Brokers keep running, but resources are not reconciled and no broker is restarted, drained or replaced.
           runbook_url: docs/runbooks/operator.md
 
+      - alert: KlammOperatorTaskRestarts
+        expr: |
+          sum by (namespace, task) (increase(klamm_operator_task_restarts_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The task {{ $labels.task }} of the operator in {{ $labels.namespace }} has panicked
+          description: The operator has restarted it. While it keeps panicking, its work is not done.
+          runbook_url: docs/runbooks/task-restarts.md
+
       # KlammNoController says so sooner, but not of pods that wait for a machine: those have no address to be asked at.
       - alert: KlammClusterDown
         expr: |

@@ -110,3 +110,14 @@ tests:
           - {value: 1, labels: '{alertname="KlammConnectorFailing",resource="Connector shop/failing"}'}
           - {value: 1, labels: '{alertname="KlammConnectorStalled",resource="Connector shop/stuck"}'}
           - {value: 1, labels: '{alertname="KlammConnectWorkersMissing",resource="Connect shop/etl"}'}
+
+  - name: a panic of a task alerts for an hour
+    interval: 1m
+    input_series:
+      - {series: 'klamm_operator_task_restarts_total{task="reconciler"}', values: '0x60 1x29'}
+      - {series: 'klamm_operator_task_restarts_total{task="events"}', values: '0x10 1x79'}
+    promql_expr_test:
+      - expr: count by (alertname, task) (ALERTS{alertstate="firing",task!=""})
+        eval_time: 90m
+        exp_samples:
+          - {value: 1, labels: '{alertname="KlammOperatorTaskRestarts",task="reconciler"}'}

@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 use world::World;
-use world::tasks::spawn_local;
+use world::tasks::{TaskGuard, spawn_local};
 
 use crate::session;
 
@@ -29,16 +29,8 @@ pub(super) struct LocalBroker {
 /// A running broker and its tasks.
 pub(super) struct BrokerInstance {
     running: RunningBroker,
+    /// Ends the broker's tasks on this thread.
     tasks: TaskGuard,
-}
-
-/// Aborts the broker's tasks on this thread when it is dropped.
-struct TaskGuard(world::tasks::TaskHandle);
-
-impl Drop for TaskGuard {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
 }
 
 impl BrokerInstance {
@@ -46,7 +38,8 @@ impl BrokerInstance {
     pub(super) async fn start(world: &World, settings: Settings) -> Result<Self, StartError> {
         let world = world.clone();
         let (started_tx, started_rx) = oneshot::channel();
-        let tasks = TaskGuard(spawn_local(async move {
+        // Ends with this instance. The broker supervises the tasks within it.
+        let tasks = spawn_local(async move {
             let local_set = LocalSet::new();
             let broker_tasks = local_set.run_until(async move {
                 // If the caller has stopped waiting, the broker is dropped along with its tasks.
@@ -54,7 +47,8 @@ impl BrokerInstance {
                 std::future::pending::<()>().await;
             });
             broker_tasks.await;
-        }));
+        })
+        .abort_on_drop();
         let started = started_rx.await.expect("the task runs until it is aborted");
         started.map(|running| Self { running, tasks })
     }
@@ -111,15 +105,6 @@ impl BrokerInstance {
     pub(super) async fn kill(self) {
         self.running.kill().await;
         self.tasks.abort().await;
-    }
-}
-
-impl TaskGuard {
-    /// Aborts the tasks and waits until they have been dropped.
-    async fn abort(mut self) {
-        self.0.abort();
-        // The result is the expected cancellation error.
-        let _ = (&mut self.0).await;
     }
 }
 

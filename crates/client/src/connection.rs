@@ -145,6 +145,7 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
         let shared = Rc::new(Shared::default());
         let (read, write) = tokio::io::split(stream);
         let task_shared = Rc::clone(&shared);
+        // Ends with the connection.
         world::tasks::spawn_local(async move {
             let reason = run_io(read, write, queue_rx, &task_shared).await;
             *task_shared.failure.borrow_mut() = Some(reason);

@@ -52,6 +52,7 @@ impl GroupLock {
             let error =
                 match cluster.retry_long_poll(async || join(cluster, &mut request).await).await {
                     Ok(member) => {
+                        // Ends with the lock.
                         let heartbeats = spawn_local(keep_alive(cluster.clone(), member.clone()));
                         return Ok(Some(Self { cluster: cluster.clone(), member, heartbeats }));
                     }

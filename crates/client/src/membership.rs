@@ -484,6 +484,7 @@ impl GroupConsumer {
             group_instance_id: self.options.instance_id.as_ref().map(Str::from),
             ..Default::default()
         };
+        // Ends with the membership.
         self.heartbeats = Some(world::tasks::spawn_local(async move {
             loop {
                 cluster.world().clock.sleep(interval).await;

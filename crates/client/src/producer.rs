@@ -376,6 +376,7 @@ impl Producer {
         if !queue.is_draining {
             queue.is_draining = true;
             let (inner, partition) = (Rc::clone(inner), partition.clone());
+            // Ends when the partition's queue is empty.
             world::tasks::spawn_local(async move { inner.drain(partition).await });
         }
         Ok(Delivery { result_rx, partition })

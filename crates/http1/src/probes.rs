@@ -60,6 +60,7 @@ where
         });
         open.push(Rc::downgrade(&connection));
         let routes = routes.clone();
+        // Ends with the connection.
         spawn_local(async move {
             let Ok(stream) = incoming.open() else { return };
             let service = service_fn(|request| {

@@ -29,8 +29,10 @@ pub mod disk;
 mod executor;
 pub mod net;
 pub mod real;
+mod report;
 pub mod rng;
 pub mod simulated;
+pub mod supervisor;
 pub mod sync;
 pub mod tasks;
 pub mod watch;
@@ -39,7 +41,9 @@ pub use bucket::Bucket;
 pub use clock::Clock;
 pub use disk::{Disk, File, OpenMode};
 pub use net::{Incoming, Listener, Net, Stream};
+pub use report::Report;
 pub use rng::Rng;
+pub use supervisor::TaskSupervisor;
 pub use tasks::{Pool, ResourceUsage, Tasks};
 
 /// A broker's interfaces to its environment. Cheap to clone.

@@ -1,6 +1,7 @@
 //! The interface for running work: shards for non-blocking tasks, and small bounded pools for
 //! blocking ones.
 
+use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::clock::LocalFuture;
 use crate::executor;
+use crate::supervisor::Policy;
 
 /// Builds a shard's main future, on that shard.
 pub type ShardMain = Box<dyn FnOnce() -> LocalFuture<()> + Send>;
@@ -62,6 +64,16 @@ pub trait Tasks: Send + Sync {
     /// Returns the resource usage of the process, or `None` if it is unavailable. This reads files,
     /// so call it through [`blocking`].
     fn usage(&self) -> Option<ResourceUsage> {
+        None
+    }
+
+    /// In the simulator, returns a future that panics when a test asks for a panic in this
+    /// supervised task.
+    fn injected_panic(
+        &self,
+        _name: &'static str,
+        _policy: Policy,
+    ) -> Option<LocalFuture<Infallible>> {
         None
     }
 }
@@ -126,6 +138,9 @@ pub async fn blocking<T: Send + 'static>(
 }
 
 /// Spawns a task on the calling shard, or on the calling thread's `LocalSet`. The task ends with it.
+///
+/// Nothing notices if it panics, so it is only for work that ends by itself, such as a request or a
+/// connection. [`crate::TaskSupervisor`] spawns all other tasks.
 pub fn spawn_local(future: impl Future<Output = ()> + 'static) -> TaskHandle {
     spawn_boxed(Box::pin(future))
 }
@@ -159,6 +174,30 @@ impl TaskHandle {
             Spawned::OnExecutor(task) => task.abort(),
             Spawned::OnLocalSet(task) => task.abort(),
         }
+    }
+
+    /// Ties the task's life to the returned guard.
+    pub fn abort_on_drop(self) -> TaskGuard {
+        TaskGuard(self)
+    }
+}
+
+/// Aborts a task when it is dropped.
+#[must_use = "dropping the guard aborts the task"]
+pub struct TaskGuard(TaskHandle);
+
+impl TaskGuard {
+    /// Aborts the task, and waits until it has been dropped.
+    pub async fn abort(mut self) {
+        self.0.abort();
+        // The result is the expected cancellation error.
+        let _ = (&mut self.0).await;
+    }
+}
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        self.0.abort();
     }
 }
 

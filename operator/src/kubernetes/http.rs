@@ -30,29 +30,37 @@ pub(super) struct ServerState {
 /// The reply channel for one scrape of `/metrics`.
 type ScrapeRequest = oneshot::Sender<String>;
 
-/// Returns the handlers' state, and a future that updates readiness and responds to scrapes
-/// forever.
-pub(super) fn bridge(
+/// The other end of [`ServerState`], on the operator's thread.
+pub(super) struct Responder {
     sources: MetricSources,
     clock: Arc<dyn Clock>,
-) -> (ServerState, impl Future<Output = ()>) {
-    let (scrape_tx, mut scrape_rx) = mpsc::channel::<ScrapeRequest>(MAX_QUEUED_SCRAPES);
+    is_ready: Arc<AtomicBool>,
+    scrape_rx: mpsc::Receiver<ScrapeRequest>,
+}
+
+/// Returns the handlers' state, and what keeps it current.
+pub(super) fn bridge(sources: MetricSources, clock: Arc<dyn Clock>) -> (ServerState, Responder) {
+    let (scrape_tx, scrape_rx) = mpsc::channel(MAX_QUEUED_SCRAPES);
     let is_ready = Arc::new(AtomicBool::new(false));
     let state = ServerState { is_ready: Arc::clone(&is_ready), scrape_tx };
-    let responder = async move {
+    (state, Responder { sources, clock, is_ready, scrape_rx })
+}
+
+impl Responder {
+    /// Updates readiness and responds to scrapes forever.
+    pub(super) async fn run(&mut self) {
         loop {
-            is_ready.store(sources.is_ready(), Ordering::Relaxed);
+            self.is_ready.store(self.sources.is_ready(), Ordering::Relaxed);
             tokio::select! {
                 biased;
-                Some(reply_tx) = scrape_rx.recv() => {
+                Some(reply_tx) = self.scrape_rx.recv() => {
                     // The client may have disconnected.
-                    let _ = reply_tx.send(sources.render().await);
+                    let _ = reply_tx.send(self.sources.render().await);
                 }
-                () = clock.sleep(READINESS_INTERVAL) => {}
+                () = self.clock.sleep(READINESS_INTERVAL) => {}
             }
         }
-    };
-    (state, responder)
+    }
 }
 
 /// Serves the endpoints forever.

@@ -21,6 +21,7 @@ use crds::conditions::{ConditionStatus, READY, RECONCILING, STALLED, get};
 use crds::connect::connector::PROGRESSING;
 use crds::{Condition, Key, Kind};
 use world::ResourceUsage;
+use world::TaskSupervisor;
 use world::tasks::{Pool, blocking};
 
 use super::Kubernetes;
@@ -103,6 +104,7 @@ pub(super) struct MetricSources {
     pub(super) requests: RequestCounts,
     /// The total number of watches.
     pub(super) watches: usize,
+    pub(super) supervisor: TaskSupervisor,
 }
 
 impl MetricSources {
@@ -135,6 +137,7 @@ impl MetricSources {
             unsynced_watches: self.watches.saturating_sub(self.triggers.synced()),
             kubernetes: Rc::clone(&self.kubernetes),
             requests: self.requests.clone(),
+            task_restarts: self.supervisor.restarts(),
             resources,
             usage,
         };
@@ -144,6 +147,7 @@ impl MetricSources {
 
 /// The values for one scrape.
 struct Snapshot {
+    task_restarts: BTreeMap<&'static str, u64>,
     kubernetes: Rc<Kubernetes>,
     resources: Rc<Resources>,
     requests: RequestCounts,
@@ -299,6 +303,13 @@ const SECTIONS: &[Section<Snapshot>] = &[
         rows: rows! { Snapshot;
             /// Always 1. The label is the running version.
             Gauge operator_build_info(version) = |_, out| out.add(&[env!("CARGO_PKG_VERSION")], 1u64);
+
+            /// Restarts of a background task after a panic. Each one is a bug, which the log describes.
+            Counter operator_task_restarts_total(task) = |snapshot, out| {
+                for (task, restarts) in &snapshot.task_restarts {
+                    out.add(&[task], *restarts);
+                }
+            };
 
             /// Resident memory of the operator.
             Gauge operator_resident_memory_bytes() = |snapshot, out| {

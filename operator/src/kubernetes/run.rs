@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use crds::Key;
 use kube::{Client, Config};
-use tokio::task::{JoinHandle, spawn_local};
 use world::clock::LocalFuture;
-use world::{Clock, World};
+use world::tasks::{TaskGuard, TaskHandle};
+use world::{Clock, TaskSupervisor, World};
 
 use super::cache::{Cache, WatchedKind};
 use super::http;
@@ -42,7 +42,7 @@ pub struct Options {
     pub http: Option<std::net::SocketAddr>,
 }
 
-/// The reason why the operator cannot start.
+/// The reason why the operator cannot run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// No API server is reachable.
@@ -51,6 +51,9 @@ pub enum RunError {
     /// The address for probes and metrics cannot be bound.
     #[error(transparent)]
     Listen(std::io::Error),
+    /// A task that the operator cannot do without has panicked.
+    #[error("an essential task has panicked: {0}; hint: report the panic in the log as a bug")]
+    Panicked(&'static str),
 }
 
 /// Returns the scope of each watch: single namespaces, or one `None` for all.
@@ -67,7 +70,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Reconciles until `stop` completes.
 ///
 /// # Errors
-/// If no API server is reachable, or the HTTP address cannot be bound.
+/// If no API server is reachable, the HTTP address cannot be bound, or an essential task panics.
 pub fn run(
     world: World,
     options: Options,
@@ -116,7 +119,8 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         is_openshift: Cell::default(),
     });
     let triggers = Rc::new(Triggers::default());
-    let mut tasks: Vec<JoinHandle<()>> = Vec::new();
+    let supervisor = TaskSupervisor::new(&world);
+    let mut tasks: Vec<TaskHandle> = Vec::new();
     let namespaces = scopes(&options);
     let mut watches = 0;
     for namespace in &namespaces {
@@ -129,13 +133,13 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
                 kubernetes,
                 triggers,
             );
-            tasks.push(spawn_local(task));
+            tasks.push(supervisor.spawn_essential("watch", task));
             watches += 1;
         }
     }
     tasks.push({
         let (client, options, leadership) = (client.clone(), options.clone(), leadership.clone());
-        spawn_local(async move {
+        supervisor.spawn_essential("leader-election", async move {
             lease::run_election(
                 client,
                 &options.namespace,
@@ -146,36 +150,49 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
             .await;
         })
     });
-    tasks.push({
-        let (kubernetes, leadership) = (kubernetes.clone(), leadership.clone());
-        spawn_local(async move {
-            let clock = &*kubernetes.world.clock;
-            kubernetes.events.run(clock, || leadership.is_leader()).await;
-        })
-    });
+    tasks.push(supervisor.spawn_restarting(
+        "events",
+        (kubernetes.clone(), leadership.clone()),
+        async |(kubernetes, leadership)| {
+            kubernetes.events.run(&*kubernetes.world.clock, || leadership.is_leader()).await;
+        },
+    ));
     if let Some(address) = options.http {
         let listener = world.net.listen(address, http::BACKLOG).map_err(RunError::Listen)?;
         let (kubernetes, triggers, leadership) =
             (kubernetes.clone(), triggers.clone(), leadership.clone());
-        let sources = MetricSources { kubernetes, triggers, leadership, requests, watches };
+        let sources = MetricSources {
+            kubernetes,
+            triggers,
+            leadership,
+            requests,
+            watches,
+            supervisor: supervisor.clone(),
+        };
         let (state, responder) = http::bridge(sources, world.clock.clone());
-        tasks.push(spawn_local(http::serve(listener, state, world.clock.clone())));
-        tasks.push(spawn_local(responder));
+        tasks.push(
+            supervisor.spawn_essential(
+                "http-listener",
+                http::serve(listener, state, world.clock.clone()),
+            ),
+        );
+        tasks.push(supervisor.spawn_restarting("metrics", responder, async |it| it.run().await));
     }
     tracing::info!(namespaces = ?options.namespaces, "operator started");
     let work = async {
         kubernetes.is_openshift.set(is_openshift(&client, &*world.clock).await);
-        run_dispatcher(&world, &kubernetes, &triggers, &leadership, watches).await;
+        run_dispatcher(&supervisor, &kubernetes, &triggers, &leadership, watches).await;
     };
-    tokio::select! {
+    let result = tokio::select! {
         biased;
-        () = stop => {}
-        () = work => {}
-    }
-    tasks.iter().for_each(JoinHandle::abort);
+        () = stop => Ok(()),
+        task = supervisor.failed() => Err(RunError::Panicked(task)),
+        () = work => Ok(()),
+    };
+    tasks.iter().for_each(TaskHandle::abort);
     lease::release(client, &options.namespace, &options.lease, &options.identity, &leadership)
         .await;
-    Ok(())
+    result
 }
 
 /// Whether the API server is OpenShift.
@@ -195,7 +212,7 @@ async fn is_openshift(client: &Client, clock: &dyn Clock) -> bool {
 
 /// Keeps one worker task running for each Cluster.
 async fn run_dispatcher(
-    world: &World,
+    supervisor: &TaskSupervisor,
     kubernetes: &Rc<Kubernetes>,
     triggers: &Rc<Triggers>,
     leadership: &Leadership,
@@ -206,21 +223,21 @@ async fn run_dispatcher(
     while triggers.initialized() < watches {
         triggers.changed().await;
     }
-    let mut tasks: BTreeMap<Key, AbortOnDrop> = BTreeMap::new();
+    let mut tasks: BTreeMap<Key, TaskGuard> = BTreeMap::new();
     loop {
         let changed = triggers.changed();
         let resources = kubernetes.resources();
         tasks.retain(|key, _| resources.in_cluster(key).next().is_some());
         for key in resources.clusters() {
             if !tasks.contains_key(key) {
-                let task = run_worker(
-                    world.clone(),
-                    kubernetes.clone(),
-                    triggers.clone(),
-                    leadership.clone(),
-                    key.clone(),
+                let task = supervisor.spawn_restarting(
+                    "reconciler",
+                    (kubernetes.clone(), triggers.clone(), leadership.clone(), key.clone()),
+                    async |(kubernetes, triggers, leadership, cluster)| {
+                        run_worker(kubernetes, triggers, leadership, cluster).await;
+                    },
                 );
-                tasks.insert(key.clone(), AbortOnDrop(spawn_local(task)));
+                tasks.insert(key.clone(), task.abort_on_drop());
             }
         }
         // Holding the snapshot while resources change would force a copy.
@@ -233,30 +250,20 @@ async fn run_dispatcher(
     }
 }
 
-/// A task that is aborted when its handle is dropped.
-struct AbortOnDrop(JoinHandle<()>);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 /// Reconciles the resources of one Cluster forever.
 async fn run_worker(
-    world: World,
-    kubernetes: Rc<Kubernetes>,
-    triggers: Rc<Triggers>,
-    leadership: Leadership,
-    cluster: Key,
+    kubernetes: &Rc<Kubernetes>,
+    triggers: &Triggers,
+    leadership: &Leadership,
+    cluster: &Key,
 ) {
+    let world = &kubernetes.world;
     let platform: Rc<dyn Platform> = kubernetes.clone();
     // Before the cache has synced, a Cluster would appear to have no volumes. A Cluster that is
     // only referenced has none anyway.
     let is_synced = || {
         let is_referenced_only = || {
-            cluster.kind == crds::Kind::Cluster
-                && kubernetes.resources().cluster(&cluster).is_none()
+            cluster.kind == crds::Kind::Cluster && kubernetes.resources().cluster(cluster).is_none()
         };
         triggers.is_synced(&cluster.namespace) || is_referenced_only()
     };
@@ -273,16 +280,16 @@ async fn run_worker(
             continue;
         }
         let now = Now::from_clock(&*world.clock);
-        let pass = match (needs_full_pass, triggers.take(&cluster)) {
+        let pass = match (needs_full_pass, triggers.take(cluster)) {
             (true, _) | (false, Some(None)) => reconciler.reconcile_all(now).await,
             (false, Some(Some(keys))) => reconciler.reconcile_some(&keys, now).await,
             (false, None) => reconciler.reconcile_due(now).await,
         };
         needs_full_pass = false;
-        kubernetes.stats.pass_finished(&cluster, &pass);
+        kubernetes.stats.pass_finished(cluster, &pass);
         if pass.steps > 0 || pass.written > 0 {
             tracing::debug!(resource = %cluster, ?pass, "reconciled");
         }
-        world.clock.timeout(pass.next, triggers.wait_for(&cluster)).await;
+        world.clock.timeout(pass.next, triggers.wait_for(cluster)).await;
     }
 }

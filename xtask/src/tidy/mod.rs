@@ -1,5 +1,5 @@
 //! Checks the repository conventions: dependencies between crates and modules, file and directory
-//! sizes, one handler per API key, an issue number for unfinished work, and descriptive file names.
+//! sizes, one handler per API key, supervised tasks, an issue number for unfinished work, and descriptive file names.
 //!
 //! `cargo xtask tidy` prints every violation, and is part of `cargo xtask test`. It never modifies
 //! files.
@@ -12,6 +12,7 @@ mod handlers;
 mod layers;
 mod links;
 mod modules;
+mod tasks;
 
 use std::path::{Path, PathBuf};
 
@@ -39,7 +40,7 @@ struct Source {
 /// Runs all rules.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let sources = sources(root)?;
-    let rules: [(&str, Vec<Violation>); 8] = [
+    let rules: [(&str, Vec<Violation>); 9] = [
         ("features", features::check(root)?),
         ("links", links::check(root, &sources)),
         ("layers", layers::check(&sources)?),
@@ -47,6 +48,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         ("files", files::check(&sources)),
         ("handlers", handlers::check(&sources)),
         ("banned", banned::check(&sources)),
+        ("tasks", tasks::check(&sources)),
         ("dependencies", dependencies::check(&sources)?),
     ];
     let mut count = 0;

@@ -289,6 +289,7 @@ async fn acquire(
         let ((mut sender, receiver), mut moved) = (oneshot::channel(), read.clone());
         local_shard.router.shard(owner).send(Box::new(move |shard| {
             let shard = Rc::clone(shard);
+            // Ends with the request.
             spawn_local(async move {
                 let shard_acquired = tokio::select! {
                     biased;

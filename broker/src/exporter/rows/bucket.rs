@@ -35,7 +35,7 @@ metrics! {
     };
 
     /// 1 if a restore from the bucket would work, and 0 if it would fail or lack uploaded records. The active
-    /// controller reports it after its first check, and other brokers only while they know of a damaged segment.
+    /// controller reports it after its first check, unless none has ended in ten minutes, and other brokers only while they know of a damaged segment.
     Gauge bucket_restorable() = |scrape, out| {
         if scrape.exporter.tiers.damage_summary().is_some() {
             out.value(0_u64);

@@ -17,6 +17,13 @@ metrics! {
         out.value(seconds(scrape.exporter.metrics.started_ms));
     };
 
+    /// Restarts of a background task after a panic. Each one is a bug, which the log describes.
+    Counter task_restarts_total(task) = |scrape, out| {
+        for (task, restarts) in scrape.exporter.node.supervisor.restarts() {
+            out.add(&[task], restarts);
+        }
+    };
+
     /// Resident memory of the process.
     Gauge process_resident_memory_bytes() = |scrape, out| {
         if let Some(usage) = &scrape.usage {

@@ -25,7 +25,7 @@ use futures_util::future::join_all;
 use tokio::sync::Notify;
 use wire::mirror::{MirrorState, Problem};
 use wire::{SyncMirrorRequest, SyncMirrorResponse};
-use world::tasks::{TaskHandle, spawn_local};
+use world::tasks::TaskGuard;
 
 use super::status::Status;
 use super::{Mirrors, lock, source};
@@ -43,21 +43,17 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a supervisor for each mirror while this node is the active controller. A change of a
 /// mirror's state or definition replaces its supervisor, so nothing waits for an unreachable source.
-pub(crate) async fn supervise(active: Arc<ActiveController>, shared: Arc<Mirrors>) {
+pub(crate) async fn supervise(active: &Arc<ActiveController>, shared: &Arc<Mirrors>) {
     let node = &active.node;
     let mut states = node.states();
     let mut leaderships = node.leaderships();
-    let mut running: BTreeMap<Arc<str>, (Arc<Mirror>, TaskHandle)> = BTreeMap::new();
+    let mut running: BTreeMap<Arc<str>, (Arc<Mirror>, TaskGuard)> = BTreeMap::new();
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         let is_active = leaderships.borrow_and_update().is_active;
         let current = |name: &str| state.image.mirror(name).filter(|_| is_active);
-        running.retain(|name, (started, task)| {
-            let is_same = current(name).is_some_and(|mirror| mirror.has_same_task(started));
-            if !is_same {
-                task.abort();
-            }
-            is_same
+        running.retain(|name, (started, _)| {
+            current(name).is_some_and(|mirror| mirror.has_same_task(started))
         });
         lock(&shared.statuses).retain(|name, _| current(name).is_some());
         for (name, mirror) in state.image.mirrors().filter(|_| is_active) {
@@ -70,8 +66,8 @@ pub(crate) async fn supervise(active: Arc<ActiveController>, shared: Arc<Mirrors
                 continue;
             };
             let supervisor = Supervisor {
-                shared: Arc::clone(&shared),
-                active: Arc::clone(&active),
+                shared: Arc::clone(shared),
+                active: Arc::clone(active),
                 node: Arc::clone(node),
                 name: Arc::clone(name),
                 mirror: Arc::clone(mirror),
@@ -79,18 +75,14 @@ pub(crate) async fn supervise(active: Arc<ActiveController>, shared: Arc<Mirrors
                 part,
                 status: Arc::clone(lock(&shared.statuses).entry(Arc::clone(name)).or_default()),
                 peers: PeerConnections::new(node),
-                channel: ControllerChannel::new(&active),
+                channel: ControllerChannel::new(active),
                 source: RefCell::default(),
                 topics_due: Notify::new(),
             };
-            supervisor.report(|status| {
-                status.inventory = Inventory::default();
-                status.obstacles.clear();
-            });
-            running.insert(
-                Arc::clone(name),
-                (Arc::clone(mirror), spawn_local(Box::pin(supervisor.run()))),
-            );
+            supervisor.forget_findings();
+            let task =
+                node.supervisor.spawn_restarting("mirror", supervisor, async |it| it.run().await);
+            running.insert(Arc::clone(name), (Arc::clone(mirror), task.abort_on_drop()));
         }
         tokio::select! {
             biased;
@@ -119,7 +111,16 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    async fn run(self) {
+    fn forget_findings(&self) {
+        self.report(|status| {
+            status.inventory = Inventory::default();
+            status.obstacles.clear();
+        });
+    }
+
+    async fn run(&self) {
+        // After a restart, these would be the findings of passes that did not finish.
+        self.forget_findings();
         let watch_interval =
             if self.is_cutting_over() { 4 * CUT_OVER_INTERVAL } else { TOPICS_INTERVAL };
         let watch = self.repeat(watch_interval, async || self.watch_source().await);

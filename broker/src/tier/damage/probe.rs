@@ -1,7 +1,6 @@
 //! Checks with one small request that a segment's object exists, can be read and has its full size.
 
 use std::ops::Range;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,8 +36,8 @@ pub(in crate::tier) enum DeletionCause {
 }
 
 /// Passes what this node has noticed on to the partitions' leaders, which can repair it. Never returns.
-pub(crate) async fn request_repairs(manager: Rc<RemoteLogManager>) {
-    let RemoteLogManager { replicas, tiers, .. } = &*manager;
+pub(crate) async fn request_repairs(manager: &RemoteLogManager) {
+    let RemoteLogManager { replicas, tiers, .. } = manager;
     let connections = PeerConnections::new(&replicas.node);
     let mut list_at = Duration::ZERO;
     loop {

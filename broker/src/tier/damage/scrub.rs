@@ -23,7 +23,7 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_secs(60);
 const BYTES_PER_SECOND: u64 = 8 << 20;
 
 /// Verifies due segments forever, if a bucket is configured.
-pub(crate) async fn scrub(manager: Rc<RemoteLogManager>) {
+pub(crate) async fn scrub(manager: &Rc<RemoteLogManager>) {
     if !manager.tiers.is_enabled() {
         return;
     }
@@ -47,7 +47,7 @@ pub(crate) async fn scrub(manager: Rc<RemoteLogManager>) {
         if interval_ms > 0 {
             let is_due = |id: ObjectId| id.is_due(from_ms..to_ms, interval_ms);
             for partition in manager.replicas.open_partitions() {
-                if let Err(error) = scrub_partition(&manager, &partition, is_due).await {
+                if let Err(error) = scrub_partition(manager, &partition, is_due).await {
                     tracing::debug!(
                         partition = %partition.borrow().name(), %error,
                         "cannot finish verifying remote segments"

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BUCKET_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Verifies suspected and damaged segments, and forgets those that were replaced or deleted. Never returns.
-pub(crate) async fn watch_damage(tiers: Arc<TieredStorage>, node: Arc<Node>) {
+pub(crate) async fn watch_damage(tiers: &Arc<TieredStorage>, node: &Node) {
     let verify = async {
         loop {
             tiers.clock.sleep(POLL_INTERVAL).await;
@@ -38,7 +38,7 @@ pub(crate) async fn watch_damage(tiers: Arc<TieredStorage>, node: Arc<Node>) {
             tiers.clock.sleep(BUCKET_RECHECK_INTERVAL).await;
             if tiers.is_bucket_in_doubt()
                 && !node.state().image.is_read_only_copy()
-                && let Err(error) = tiers.claim(&node).await
+                && let Err(error) = tiers.claim(node).await
             {
                 tracing::debug!(%error, "the bucket still cannot be used");
             }
@@ -47,7 +47,7 @@ pub(crate) async fn watch_damage(tiers: Arc<TieredStorage>, node: Arc<Node>) {
     let share = async {
         loop {
             tiers.clock.sleep(POLL_INTERVAL).await;
-            let mut result = tiers.write_damage_markers(&node).await;
+            let mut result = tiers.write_damage_markers(node).await;
             if !tiers.damage.entries().is_empty() {
                 result = result.and(tiers.read_damage_markers(LISTING_TTL).await);
             }

@@ -31,7 +31,7 @@ const DISABLED_DURATION: Duration = Duration::from_secs(600);
 /// How long the cache stays empty after it has made room for the logs.
 const PAUSE_DURATION: Duration = Duration::from_secs(60);
 /// How often to check whether the logs need the space.
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+pub(in crate::tier) const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The on-disk cache of recently read segment parts.
 pub(in crate::tier) struct DiskCache {
@@ -135,13 +135,10 @@ impl DiskCache {
         }
     }
 
-    /// Disables the cache whenever the logs need its space. Never returns.
-    pub(in crate::tier) async fn monitor_disk_space(self: Arc<Self>) {
-        loop {
-            self.clock.sleep(SPACE_CHECK_INTERVAL).await;
-            if self.inner().file.is_some() && !self.has_free_space() {
-                self.disable("the volume is almost full");
-            }
+    /// Disables the cache if the logs need its space.
+    pub(in crate::tier) fn check_disk_space(&self) {
+        if self.inner().file.is_some() && !self.has_free_space() {
+            self.disable("the volume is almost full");
         }
     }
 
@@ -253,7 +250,6 @@ mod tests {
             world.disk.create_dir_all(dir).unwrap();
             let bytes_max = 3 * i64::try_from(PART_BYTES).unwrap();
             let cache = Arc::new(DiskCache::new(&world.disk, &world.clock, dir, bytes_max));
-            tokio::task::spawn_local(Arc::clone(&cache).monitor_disk_space());
             let cached = || (0..5).filter_map(|at| cache.get(&key(at))).collect::<Vec<_>>();
             (0..4).for_each(|at| cache.put(key(at.into()), &part(at)));
             assert_eq!(cached(), [part(1), part(2), part(3)]);
@@ -261,7 +257,7 @@ mod tests {
             // The logs grow.
             disk.set_capacity(40 << 20);
             world.disk.write_atomic(&dir.join("log"), &[7; 33 << 20]).unwrap();
-            world.clock.sleep(2 * SPACE_CHECK_INTERVAL).await;
+            cache.check_disk_space();
             assert!(cached().is_empty() && !world.disk.exists(&dir.join(FILE)));
             let disabled_reason = cache.disabled_reason().unwrap();
             assert!(

@@ -11,7 +11,6 @@ use engine::log::reclaim::TieredLog;
 use engine::metadata::Topic;
 use wire::AlterDeletedTopicRequest;
 use wire::ownership::{DeletedTopicOperation, Protection};
-use world::tasks::spawn_local;
 
 use crate::controller::LocalSizes;
 use crate::controller_client::ControllerChannel;
@@ -84,7 +83,7 @@ impl Purger {
             return;
         }
         let purger = Rc::clone(self);
-        spawn_local(async move {
+        self.replicas.node.supervisor.spawn_essential("purge-for-space", async move {
             for topic in topics {
                 if bytes == 0 || !purger.purge(&topic).await {
                     break;

@@ -14,7 +14,7 @@ use engine::log::reclaim::{self, DiskUsage, ReclaimPlan, TieredLog};
 use engine::metadata::BrokerSpace;
 use engine::{BrokerId, Offset};
 use wire::TendTierRequest;
-use world::tasks::{Pool, blocking, spawn_local};
+use world::tasks::{Pool, blocking};
 
 use super::purge::Purger;
 use crate::controller_client::ControllerChannel;
@@ -194,7 +194,7 @@ impl Reclaimer {
         let tiers = Arc::clone(&self.tiers);
         let replicas = Rc::clone(&self.replicas);
         let deletions = Rc::clone(&self.deletions);
-        spawn_local(async move {
+        self.replicas.node.supervisor.spawn_essential("delete-for-space", async move {
             let to = tiers.confirm_copies(id, offsets.clone(), DeletionCause::DiskSpace).await;
             replicas.router.reclaim(vec![(id, ReclaimAction::Delete(to))]).await;
             if to < offsets.end {
@@ -263,7 +263,7 @@ impl Reclaimer {
             if self.leaders.busy.borrow_mut().insert(leader) {
                 let leaders = Rc::clone(&self.leaders);
                 let clock = Arc::clone(&self.tiers.clock);
-                spawn_local(async move {
+                self.replicas.node.supervisor.spawn_essential("request-uploads", async move {
                     leaders.send(leader, &requests).await;
                     clock.sleep(REQUEST_PAUSE).await;
                     leaders.busy.borrow_mut().remove(&leader);

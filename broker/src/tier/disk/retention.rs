@@ -9,32 +9,29 @@ use crate::partition::PartitionRef;
 use crate::tier::RemoteLogManager;
 use crate::tier::damage::probe::DeletionCause;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(in crate::tier) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of a shard's partitions whose objects are probed at once.
 const CONCURRENT_MAX: usize = 32;
 
-/// Confirms what the retention checks of a shard's leaders and followers have left. Never returns.
-pub(in crate::tier) async fn confirm_expired_copies(manager: Rc<RemoteLogManager>) {
-    let RemoteLogManager { replicas, tiers, .. } = &*manager;
-    loop {
-        tiers.clock.sleep(POLL_INTERVAL).await;
-        let now = replicas.now();
-        let due = replicas.open_partitions().into_iter().filter_map(|partition| {
-            let offsets = partition.borrow_mut().take_unconfirmed(now)?;
-            Some((partition, offsets))
-        });
-        let confirm = async |(partition, offsets): (PartitionRef, _)| {
-            let id = partition.borrow().id();
-            let end = tiers.confirm_copies(id, offsets, DeletionCause::Retention).await;
-            if end > partition.borrow().offsets().local_start
-                && replicas.partition(id).is_ok_and(|it| Rc::ptr_eq(&it, &partition))
-            {
-                partition.borrow_mut().confirm_remote_copies(end);
-                replicas.check_retention(&partition, replicas.now()).await;
-                // What is still unconfirmed waits for the next regular check.
-                partition.borrow_mut().take_unconfirmed(now);
-            }
-        };
-        stream::iter(due).for_each_concurrent(CONCURRENT_MAX, &confirm).await;
-    }
+/// Confirms what the retention checks of a shard's leaders and followers have left.
+pub(in crate::tier) async fn confirm_expired_copies(manager: &RemoteLogManager) {
+    let RemoteLogManager { replicas, tiers, .. } = manager;
+    let now = replicas.now();
+    let due = replicas.open_partitions().into_iter().filter_map(|partition| {
+        let offsets = partition.borrow_mut().take_unconfirmed(now)?;
+        Some((partition, offsets))
+    });
+    let confirm = async |(partition, offsets): (PartitionRef, _)| {
+        let id = partition.borrow().id();
+        let end = tiers.confirm_copies(id, offsets, DeletionCause::Retention).await;
+        if end > partition.borrow().offsets().local_start
+            && replicas.partition(id).is_ok_and(|it| Rc::ptr_eq(&it, &partition))
+        {
+            partition.borrow_mut().confirm_remote_copies(end);
+            replicas.check_retention(&partition, replicas.now()).await;
+            // What is still unconfirmed waits for the next regular check.
+            partition.borrow_mut().take_unconfirmed(now);
+        }
+    };
+    stream::iter(due).for_each_concurrent(CONCURRENT_MAX, &confirm).await;
 }

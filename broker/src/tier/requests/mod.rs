@@ -147,6 +147,7 @@ impl RequestExecutor {
     /// Runs until the client is dropped.
     pub(crate) async fn run(mut self) {
         while let Some(work) = self.work.recv().await {
+            // Ends with the request.
             spawn_local(work(&self.bucket));
         }
     }

@@ -5,7 +5,6 @@
 //! requests wait. The limit is lowered while timers are late, and raised otherwise. What lateness
 //! remains at the lowest rate has other causes, and twice as much is tolerated.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -82,10 +81,10 @@ impl Pacing {
 }
 
 /// Adapts both limits for as long as the shard runs.
-pub(crate) async fn pace(tiers: Arc<TieredStorage>, logs: Arc<LogManager>) {
+pub(crate) async fn pace(tiers: &TieredStorage, logs: &LogManager) {
     futures_util::future::join(
-        tiers.rates.upload.pacing.run(&logs),
-        tiers.rates.fetch.pacing.run(&logs),
+        tiers.rates.upload.pacing.run(logs),
+        tiers.rates.fetch.pacing.run(logs),
     )
     .await;
 }

@@ -198,8 +198,8 @@ fn is_used(state: &State) -> bool {
 
 /// On the active controller, deletes the old objects of all brokers. Runs forever.
 pub(crate) async fn collect_replication_objects(
-    tiers: Arc<TieredStorage>,
-    controller: Arc<ActiveController>,
+    tiers: &Arc<TieredStorage>,
+    controller: &Arc<ActiveController>,
 ) {
     // A new controller lists once, in case its predecessor left objects.
     let mut collect_until = None;

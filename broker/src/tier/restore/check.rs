@@ -9,13 +9,14 @@
 //! The segments' contents are left to [`mod@crate::tier::damage`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::metadata::Image;
 use engine::tier::{ManifestEntry, ManifestPointer, ObjectKind, RemoteSegment};
 use futures_util::{StreamExt, stream};
 use tokio::sync::oneshot;
+use world::Report;
 use world::bucket::BucketError;
 
 use super::snapshot::SnapshotError;
@@ -36,6 +37,8 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(600);
 const RECHECKS_MAX: usize = 100;
 /// A round starts no check after this time, so that the next snapshot is not late.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(30);
+/// Without a round for this long, it is unknown whether a restore would work.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(600);
 
 /// The result of the checks.
 #[derive(Clone, Debug, Default)]
@@ -48,11 +51,16 @@ pub(crate) struct RestoreReport {
 }
 
 /// The state of the checks on this node.
-#[derive(Default)]
 pub(in crate::tier) struct RestoreCheck {
     /// Locked during a round.
     progress: tokio::sync::Mutex<Progress>,
-    report: Mutex<Option<RestoreReport>>,
+    report: Report<RestoreReport>,
+}
+
+impl Default for RestoreCheck {
+    fn default() -> Self {
+        Self { progress: tokio::sync::Mutex::default(), report: Report::new(REPORT_AGE_MAX) }
+    }
 }
 
 #[derive(Default)]
@@ -75,12 +83,6 @@ struct PartitionCheck {
     reported_at: Option<Duration>,
 }
 
-impl RestoreCheck {
-    fn report(&self) -> MutexGuard<'_, Option<RestoreReport>> {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Whether this node is responsible for a cluster that has something to restore. One without topics may be about to
 /// be restored itself.
 fn is_responsible(node: &Node, progress: &Progress) -> bool {
@@ -100,7 +102,7 @@ fn is_snapshot_urgent(before: &State, now: &State) -> bool {
 }
 
 /// Uploads snapshots and checks the bucket while this node is the active controller. Never returns.
-pub(crate) async fn keep_restorable(tiers: Arc<TieredStorage>, node: Arc<Node>) {
+pub(crate) async fn keep_restorable(tiers: &Arc<TieredStorage>, node: &Node) {
     let mut due_at = Duration::ZERO;
     let mut seen = node.state();
     let mut is_urgent = false;
@@ -110,13 +112,13 @@ pub(crate) async fn keep_restorable(tiers: Arc<TieredStorage>, node: Arc<Node>) 
         let now = tiers.clock.tick();
         let before = std::mem::replace(&mut seen, node.state());
         is_urgent |= is_snapshot_urgent(&before, &seen);
-        if !is_responsible(&node, &progress) {
+        if !is_responsible(node, &progress) {
             *progress = Progress::default();
-            *tiers.restore_check.report() = None;
+            tiers.restore_check.report.withdraw();
             due_at = now;
             is_urgent = false;
         } else if now >= due_at || is_urgent {
-            let is_current = tiers.run_round(&node, &mut progress, now + ROUND_TIME_MAX).await;
+            let is_current = tiers.run_round(node, &mut progress, now + ROUND_TIME_MAX).await;
             is_urgent &= !is_current;
             // A cluster that is given the bucket has no backup until its first snapshot.
             due_at = if tiers.fence_reason().is_some() { now } else { now + SNAPSHOT_INTERVAL };
@@ -125,7 +127,7 @@ pub(crate) async fn keep_restorable(tiers: Arc<TieredStorage>, node: Arc<Node>) 
 }
 
 impl TieredStorage {
-    /// Returns the latest result, if this node is the active controller and has one.
+    /// Returns the latest result, if this node is the active controller and has a recent one.
     pub(crate) fn restore_report(&self, node: &Node) -> Option<RestoreReport> {
         if !self.is_enabled() && node.leadership().is_active {
             let problem = format!(
@@ -134,7 +136,7 @@ impl TieredStorage {
             );
             return Some(RestoreReport { problems: vec![problem], metadata_ms: None });
         }
-        self.restore_check.report().clone()
+        self.restore_check.report.get(self.clock.tick())
     }
 
     /// Whether this node has a bucket, or the cluster has records in one.
@@ -194,13 +196,18 @@ impl TieredStorage {
             }
             Err(error) => report.problems.push(error.to_string()),
         }
-        let mut published = self.restore_check.report();
+        let now = self.clock.tick();
+        let published = &self.restore_check.report;
         if let Some(problem) = report.problems.first()
-            && published.as_ref().is_none_or(|it| it.problems.is_empty())
+            && published.get(now).is_none_or(|it| it.problems.is_empty())
         {
             tracing::warn!(problem, "a restore from the bucket would fail or be incomplete");
         }
-        *published = (progress.has_checked_all || !report.problems.is_empty()).then_some(report);
+        if progress.has_checked_all || !report.problems.is_empty() {
+            published.publish(report, now);
+        } else {
+            published.withdraw();
+        }
         is_current
     }
 

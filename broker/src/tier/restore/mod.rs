@@ -48,7 +48,7 @@ const MAX_CONCURRENT_LOOKUPS: usize = 16;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Restores a new cluster from its bucket, if it awaits a restore.
-pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<ActiveController>) {
+pub(crate) async fn restore(tiers: &Arc<TieredStorage>, active_controller: &Arc<ActiveController>) {
     let (started_at, mut last_error) = (active_controller.node.now().tick, String::new());
     loop {
         active_controller.node.world.clock.sleep(POLL_INTERVAL).await;
@@ -65,7 +65,7 @@ pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<Ac
             tiers.set_fence(None);
             continue;
         }
-        match tiers.try_restore(&active_controller, may_wait).await {
+        match tiers.try_restore(active_controller, may_wait).await {
             Ok(topics) => {
                 // The snapshot also shows that this incarnation has been the owner. The restore check repeats it.
                 let _ = tiers
@@ -75,7 +75,7 @@ pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<Ac
             }
             Err(error) => {
                 report_error(
-                    &tiers,
+                    tiers,
                     &mut last_error,
                     format!("cannot restore the cluster: {error}"),
                 );
@@ -87,8 +87,8 @@ pub(crate) async fn restore(tiers: Arc<TieredStorage>, active_controller: Arc<Ac
 /// Makes a new cluster a read-only copy of another cluster's bucket, if so configured, and keeps
 /// refreshing it.
 pub(crate) async fn run_read_only_copy(
-    tiers: Arc<TieredStorage>,
-    active_controller: Arc<ActiveController>,
+    tiers: &Arc<TieredStorage>,
+    active_controller: &Arc<ActiveController>,
 ) {
     let started_at = active_controller.node.now().tick;
     let (mut is_started, mut last_error, mut last_applied) = (false, String::new(), None);
@@ -118,14 +118,14 @@ pub(crate) async fn run_read_only_copy(
             tiers.set_fence(None);
             continue;
         }
-        match tiers.refresh_copy(&active_controller, &mut last_applied).await {
+        match tiers.refresh_copy(active_controller, &mut last_applied).await {
             Ok(()) => {
                 tiers.set_fence(None);
                 last_error.clear();
             }
             Err(error) => {
                 report_error(
-                    &tiers,
+                    tiers,
                     &mut last_error,
                     format!("cannot refresh the read-only copy from the bucket: {error}"),
                 );

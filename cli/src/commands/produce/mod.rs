@@ -191,6 +191,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         let (deliveries, deliveries_rx) = mpsc::channel(MAX_IN_FLIGHT);
         let (result_tx, result_rx) = tokio::sync::oneshot::channel();
         let (topic, format) = (args.topic.clone(), args.output);
+        // Ends with the input.
         spawn_local(async move {
             // The command may have already ended.
             let _ = result_tx.send(await_deliveries(deliveries_rx, &topic, format).await);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::panics::InjectedPanics;
 use super::random::SeededRng;
 use super::trace::Trace;
 use crate::sync::lock;
@@ -76,6 +77,7 @@ pub(super) struct Process {
     pub(super) name: Arc<str>,
     /// The number of this run on its host, which gives each run different random numbers.
     pub(super) run_id: u64,
+    pub(super) panics: InjectedPanics,
     alive: AtomicBool,
 }
 
@@ -86,7 +88,14 @@ impl Process {
         name: Arc<str>,
         run_id: u64,
     ) -> Self {
-        Self { core, host, name, run_id, alive: AtomicBool::new(true) }
+        Self {
+            core,
+            host,
+            name,
+            run_id,
+            panics: InjectedPanics::default(),
+            alive: AtomicBool::new(true),
+        }
     }
 
     pub(super) fn is_alive(&self) -> bool {

@@ -26,6 +26,7 @@ mod disk;
 mod host;
 mod net;
 mod network;
+mod panics;
 mod random;
 mod rng;
 mod simulation;

@@ -15,6 +15,7 @@ use tokio::task::LocalSet;
 use crate::World;
 use crate::bucket::Bucket;
 use crate::clock::LocalFuture;
+use crate::supervisor::Policy;
 use crate::sync::lock;
 use crate::tasks::spawn_local;
 
@@ -295,6 +296,18 @@ impl Simulation {
     /// process kills itself, the calling task continues without effect until it next yields.
     pub fn kill(&self, host: HostId) {
         self.exit_process(host, "is killed");
+    }
+
+    /// Returns the supervised tasks that the host's process has started so far.
+    pub fn supervised_tasks(&self, host: HostId) -> BTreeMap<&'static str, Policy> {
+        self.process(host).0.panics.started_tasks()
+    }
+
+    /// Makes one supervised task of this name panic: now if one is running, or else when one starts.
+    pub fn inject_panic(&self, host: HostId, task: &'static str) {
+        let (process, _) = self.process(host);
+        process.record(format_args!("task {task} is to panic"));
+        process.panics.inject(task);
     }
 
     /// Cuts the host's power. The process dies, and unsynced writes are kept, lost or torn. The

@@ -1,6 +1,7 @@
 //! Simulated tasks. Shards are local tasks of the host's process, and pool work runs after a
 //! virtual delay.
 
+use std::convert::Infallible;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
@@ -9,6 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use crate::clock::LocalFuture;
+use crate::supervisor::Policy;
 use crate::sync::lock;
 use crate::tasks::{Pool, ShardHandle, Tasks, spawn_local};
 
@@ -85,5 +87,13 @@ impl Tasks for SimulatedTasks {
             tokio::time::sleep_until(deadline).await;
             work();
         });
+    }
+
+    fn injected_panic(
+        &self,
+        name: &'static str,
+        policy: Policy,
+    ) -> Option<LocalFuture<Infallible>> {
+        Some(Box::pin(self.process.panics.receiver(name, policy)))
     }
 }

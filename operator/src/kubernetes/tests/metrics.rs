@@ -26,6 +26,7 @@ fn metrics_report_reconciles_and_unhealthy_resources() {
             leadership: Leadership::new(fixture.kubernetes.world.clone()),
             requests: RequestCounts::default(),
             watches: 1,
+            supervisor: world::TaskSupervisor::new(&fixture.kubernetes.world),
         };
         let page = sources.render().await;
         let samples: Vec<&str> =

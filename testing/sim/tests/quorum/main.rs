@@ -23,6 +23,7 @@ mod schemas;
 mod security;
 mod share;
 mod snapshots;
+mod tasks;
 mod throttles;
 mod tiers;
 mod topics;

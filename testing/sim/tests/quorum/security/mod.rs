@@ -8,11 +8,11 @@ mod audit;
 mod encoding;
 mod groups;
 mod limits;
-mod oauth;
+pub(crate) mod oauth;
 mod passwords;
 mod quotas;
 pub(crate) mod references;
-mod tls;
+pub(crate) mod tls;
 mod undelete;
 
 use std::path::Path;

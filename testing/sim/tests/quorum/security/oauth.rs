@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 use crate::cluster::run_with;
 
-const OAUTH: [(&str, &str); 4] = [
+pub(crate) const OAUTH: [(&str, &str); 4] = [
     ("sasl.enabled.mechanisms", "OAUTHBEARER"),
     ("sasl.oauthbearer.jwks.endpoint.url", "file:/jwks"),
     ("sasl.oauthbearer.expected.issuer", "idp"),
@@ -55,6 +55,11 @@ impl Signer {
         )
         .unwrap()
     }
+}
+
+/// Gives the brokers the keys that [`OAUTH`] names.
+pub(crate) fn install_keys(cluster: &Cluster) {
+    write(cluster, "/jwks", &Signer::new("key").jwks());
 }
 
 async fn log_in_with_token(cluster: &Cluster, token: &str) -> Result<Connection, String> {

@@ -6,7 +6,7 @@ use super::*;
 use crate::cluster::run_with;
 
 const ALWAYS_VALID: Validity = Validity { not_before_ms: 0, not_after_ms: 4_000_000_000_000 };
-const TLS: [(&str, &str); 7] = [
+pub(crate) const TLS: [(&str, &str); 7] = [
     LISTENERS,
     ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CLIENT:SSL"),
     ("ssl.keystore.location", "/keystore"),
@@ -17,7 +17,7 @@ const TLS: [(&str, &str); 7] = [
 ];
 
 /// Gives the brokers a new CA, and a certificate from it.
-fn install(cluster: &Cluster, name: &str) -> Identity {
+pub(crate) fn install(cluster: &Cluster, name: &str) -> Identity {
     let ca = ca::create(name, ALWAYS_VALID).unwrap();
     let identity = ca::issue(
         &ca,
