@@ -103,7 +103,7 @@ fn kafka_dump_tool_accepts_our_log_and_reports_a_corrupt_index() {
     let (dir, mut log) = open(temp.path(), &partition, TOPIC_ID);
     fill(&mut log);
     let end = log.state().end();
-    assert!(log.segment_count() > 3);
+    assert!(log.segments().len() > 3);
     let checkpoint = log.close().run().unwrap();
     dir.close(&[checkpoint]).unwrap();
     let dir = temp.path().join("orders-0");

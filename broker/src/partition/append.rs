@@ -83,7 +83,7 @@ impl Partition {
         reply_tx: oneshot::Sender<AppendOutcome>,
     ) -> bool {
         self.last_used_at = now.tick;
-        self.log.set_has_readers(true);
+        self.log.write_policy_mut().set_has_readers(true);
         let epoch = self.settings.partition_state.leader_epoch;
         match self.log.admit(batch, origin, epoch, now) {
             Ok(append_info) => {
@@ -111,7 +111,7 @@ impl Partition {
 
     /// Records that a batch was rejected and will be retried, so that its producer's later batches cannot overtake it.
     pub(crate) fn expect_retry(&mut self, header: &Header, now: Now) {
-        self.log.record_rejected(header, now);
+        self.log.producer_state_mut().record_rejected(header, now);
     }
 
     /// Returns a job that writes the queued batches on the write thread pool, or `None` if they are
@@ -122,17 +122,19 @@ impl Partition {
 
     /// Whether queued batches are waiting for a write.
     pub(crate) fn has_queued(&self) -> bool {
-        self.log.queued_bytes() > 0
+        !self.log.queue().is_empty()
     }
 
     /// Whether everything that was appended is written and below the high watermark.
     pub(crate) fn is_all_committed(&self) -> bool {
         let state = self.log.state();
-        state.high_watermark() == state.end() && !self.has_queued() && !self.log.has_write_job()
+        state.high_watermark() == state.end()
+            && !self.has_queued()
+            && !self.log.queue().has_write_job()
     }
 
     pub(crate) fn queued_batches(&self) -> usize {
-        self.log.queued_batches()
+        self.log.queue().len()
     }
 
     /// The offset that the next appended record gets.
@@ -155,7 +157,8 @@ impl Partition {
 
     fn write_queue(&mut self, now: Now) -> FlushSchedule {
         let before = self.log.state().end();
-        self.log.set_catching_up(!self.assignment().isr.contains(&self.settings.broker_id));
+        let is_in_isr = self.assignment().isr.contains(&self.settings.broker_id);
+        self.log.write_policy_mut().set_catching_up(!is_in_isr);
         match self.log.write(now) {
             Ok(written) => {
                 self.start_epoch_after_write(written.end);
@@ -171,7 +174,9 @@ impl Partition {
                 }
                 match self.settings.durability {
                     Durability::Replicated => self.schedule_flush(),
-                    Durability::Fsync if self.log.flushed_offset() < self.log.state().end() => {
+                    Durability::Fsync
+                        if self.log.flush_progress().flushed_offset() < self.log.state().end() =>
+                    {
                         FlushSchedule::Now
                     }
                     Durability::Fsync => FlushSchedule::Later,
@@ -203,7 +208,7 @@ impl Partition {
         let epoch = self.settings.partition_state.leader_epoch;
         let has_epoch = self.log.epochs().latest().is_some_and(|latest| latest.epoch >= epoch);
         if self.is_leader() && !has_epoch {
-            self.log.assign_epoch(epoch, end);
+            self.log.epoch_cache_mut().assign(epoch, end);
         }
     }
 
@@ -220,7 +225,8 @@ impl Partition {
 
     /// Whether the number of unflushed records has reached `flush.messages`.
     pub(super) fn is_flush_due(&self) -> bool {
-        self.log.state().end() - self.log.flushed_offset() >= self.settings.flush_records
+        self.log.state().end() - self.log.flush_progress().flushed_offset()
+            >= self.settings.flush_records
     }
 
     /// Advances the high watermark to `to`, then acknowledges producers and wakes consumers.

@@ -79,7 +79,7 @@ impl Partition {
     }
 
     pub(crate) fn needs_journal_sync(&self) -> bool {
-        self.log.needs_journal_sync()
+        self.log.flush_progress().needs_journal_sync()
     }
 
     /// Records that the delay of [`super::FlushSchedule::After`] has passed.
@@ -88,7 +88,7 @@ impl Partition {
     }
 
     pub(super) fn apply_journal_limit(&mut self) {
-        self.log.set_journal_limit(match self.settings.durability {
+        self.log.write_policy_mut().set_journal_limit(match self.settings.durability {
             config::Durability::Fsync => JOURNAL_FSYNC_BYTES_MAX,
             config::Durability::Replicated => JOURNAL_REPLICATED_BYTES_MAX,
         });
@@ -98,7 +98,9 @@ impl Partition {
 /// Makes these partitions' appends to the journal durable, and sends the acknowledgements that waited for that.
 pub(crate) async fn sync_journal(logs: &LogManager, partitions: &[PartitionRef]) {
     let waiting = partitions.iter().filter(|partition| partition.borrow().needs_journal_sync());
-    let points: Vec<_> = waiting.map(|it| (it, it.borrow_mut().log.begin_journal_sync())).collect();
+    let points: Vec<_> = waiting
+        .map(|it| (it, it.borrow_mut().log.flush_progress_mut().begin_journal_sync()))
+        .collect();
     if points.is_empty() {
         return;
     }
@@ -112,7 +114,7 @@ pub(crate) async fn sync_journal(logs: &LogManager, partitions: &[PartitionRef])
     for (partition, point) in points {
         let mut partition = partition.borrow_mut();
         if partition.is_attached() {
-            partition.log.complete_journal_sync(point);
+            partition.log.flush_progress_mut().complete_journal_sync(point);
             if partition.settings.durability == config::Durability::Fsync {
                 partition.maybe_advance_high_watermark();
             }
@@ -296,7 +298,7 @@ pub(crate) async fn wait_until_flushed(logs: &Arc<LogManager>, partition: &Parti
             let cannot_flush = !partition.is_attached() || partition.log.failure().is_some();
             // The log may have been truncated in the meantime.
             let end = end.min(partition.log.state().end());
-            if cannot_flush || partition.log.flushed_offset() >= end {
+            if cannot_flush || partition.log.flush_progress().flushed_offset() >= end {
                 return;
             }
         }
@@ -317,7 +319,7 @@ pub(crate) async fn wait_for_current_flush(partition: &PartitionRef) {
 /// next await, and none ever starts on a detached partition.
 pub(crate) async fn wait_for_jobs(partition: &PartitionRef) {
     // Interrupt compaction instead of waiting for a pass over the whole log.
-    partition.borrow().log.interrupt_compaction();
+    partition.borrow().log.compaction().interrupt();
     let jobs_done = Rc::clone(&partition.borrow().jobs.done);
     loop {
         let notified = jobs_done.notified();

@@ -84,7 +84,7 @@ impl Partition {
             Some(FlushPolicy::BeforeEachFetch) => true,
             Some(FlushPolicy::BeforeJoiningIsr) => end >= self.leader_offsets.high_watermark,
         };
-        requires_flush && self.log.flushed_offset() < end
+        requires_flush && self.log.flush_progress().flushed_offset() < end
     }
 
     /// Returns the end of the backoff after a failed fetch, if this follower is backing off.
@@ -169,7 +169,7 @@ impl Partition {
     ) -> FetchOutcome {
         // A leader returns one batch even if `max_bytes` is 0 (KIP-74).
         let records = data.records.iter().filter(|_| request.max_bytes > 0);
-        self.log.set_has_readers(self.settings.follower_fetch_enabled);
+        self.log.write_policy_mut().set_has_readers(self.settings.follower_fetch_enabled);
         for chunk in records.flat_map(wire::Records::chunks) {
             if let Err(error) = self.log.admit_fetched(chunk, now) {
                 tracing::error!(
@@ -187,7 +187,7 @@ impl Partition {
         self.commit(data.high_watermark);
         self.leader_offsets.start = data.log_start_offset;
         // Batches before a corrupt one are still written.
-        if self.log.queued_bytes() > 0 { FetchOutcome::Records } else { FetchOutcome::NoRecords }
+        if !self.log.queue().is_empty() { FetchOutcome::Records } else { FetchOutcome::NoRecords }
     }
 
     /// Advances the log start to the leader's, up to the high watermark. The returned job deletes

@@ -21,7 +21,7 @@ impl Partition {
     pub(super) fn stored_offset(&self) -> Offset {
         match self.settings.durability {
             Durability::Replicated => self.log.state().end(),
-            Durability::Fsync => self.log.flushed_offset(),
+            Durability::Fsync => self.log.flush_progress().flushed_offset(),
         }
     }
 

@@ -20,25 +20,25 @@ impl Partition {
     pub(crate) fn leader_stats(&self) -> Option<LeaderStats> {
         let replica_lag = self.replica.progress()?.lag(self.log.state().end());
         Some(LeaderStats {
-            bytes: self.log.size_bytes(),
-            segments: self.log.segment_count(),
+            bytes: self.log.segments().size_bytes(),
+            segments: self.log.segments().len(),
             replica_lag,
         })
     }
 
     /// The bytes on local disk.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.log.size_bytes()
+        self.log.segments().size_bytes()
     }
 
     /// Returns a job that measures the bytes on local disk from an offset on.
     pub(crate) fn search_size(&self, from: Offset) -> Option<SizeSearch> {
-        self.log.search_size(from)
+        self.log.segments().search_size(from)
     }
 
     /// Makes the next write start a new segment.
     pub(crate) fn request_roll(&mut self) {
-        self.log.request_roll();
+        self.log.segments_mut().request_roll();
     }
 
     /// Whether the active segment must be rolled so that retention can delete it.
@@ -48,7 +48,8 @@ impl Partition {
 
     /// Expires idle producers and applies retention. The job deletes the files.
     pub(crate) fn apply_retention(&mut self, now: Now) -> Option<RemoveJob> {
-        self.log.expire_producers(now);
+        let expiration_ms = self.log.config().producer_id_expiration_ms;
+        self.log.producer_state_mut().expire(expiration_ms, now);
         self.is_confirmation_due = true;
         let removal = self.log.apply_retention(now);
         if removal.is_some() {
@@ -66,7 +67,7 @@ impl Partition {
 
     /// Whether a producer snapshot waits for the next flush.
     pub(crate) fn has_unwritten_snapshots(&self) -> bool {
-        self.log.has_pending_snapshots()
+        self.log.producer_state().has_pending_snapshots()
     }
 
     /// How long the files of a deleted segment stay, so that reads in progress can finish.
@@ -85,7 +86,7 @@ impl Partition {
     /// or the partition is closed. Otherwise, the caller must call [`Self::file_job_ended`]
     /// afterwards.
     pub(crate) fn begin_compaction_step(&mut self, job: &CompactJob) -> bool {
-        self.log.is_compaction_active(job) && self.begin_file_job()
+        self.log.compaction().is_active(job) && self.begin_file_job()
     }
 
     fn begin_file_job(&mut self) -> bool {
@@ -101,7 +102,7 @@ impl Partition {
 
     /// Whether the active segment has reached `max.compaction.lag.ms`.
     pub(crate) fn is_compaction_overdue(&self, now: Now) -> bool {
-        self.log.is_roll_due(self.settings.log.compaction_lag_max_ms, now)
+        self.log.segments().is_roll_due(self.settings.log.compaction_lag_max_ms, now)
     }
 
     /// Starts a compaction pass if the log is dirty enough. The offset map may use up to
@@ -126,17 +127,17 @@ impl Partition {
     }
 
     pub(crate) fn end_compaction(&mut self, job: &CompactJob) {
-        self.log.finish_compaction(job);
+        self.log.compaction_mut().finish(job);
     }
 
     /// The size of the tail cache, which holds the most recently appended batches.
     pub(crate) fn tail_bytes(&self) -> usize {
-        self.log.tail_bytes()
+        self.log.tail().bytes()
     }
 
     /// Shrinks the tail cache to at most `keep` bytes, and returns the bytes freed.
     pub(crate) fn trim_tail(&mut self, keep: usize) -> usize {
-        self.log.trim_tail(keep)
+        self.log.tail_mut().trim(keep)
     }
 
     /// Expires the cached results of batch verification. A batch counts as verified until the
@@ -147,7 +148,7 @@ impl Partition {
 
     /// Closes the files that have no unflushed data.
     pub(crate) fn release_files(&mut self) {
-        self.log.release_files();
+        self.log.segments_mut().release_files();
     }
 
     /// Closes the partition's files if it has been unused for `idle_timeout`.
@@ -156,7 +157,7 @@ impl Partition {
             && !self.jobs.is_flushing
             && now.tick.saturating_sub(self.last_used_at) >= idle_timeout
         {
-            self.log.release_files();
+            self.log.segments_mut().release_files();
         }
     }
 }

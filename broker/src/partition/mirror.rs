@@ -84,7 +84,7 @@ impl Partition {
         now: Now,
     ) -> Result<(), AppendError> {
         self.last_used_at = now.tick;
-        self.log.set_has_readers(true);
+        self.log.write_policy_mut().set_has_readers(true);
         self.log.admit_mirrored(batches, end_min, self.leader_epoch(), now)
     }
 }

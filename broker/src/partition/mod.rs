@@ -142,8 +142,8 @@ impl Partition {
             log,
             settings,
         };
-        partition.log.set_remote_state(partition.settings.tier.as_ref());
-        partition.log.set_confirmed_end(0);
+        partition.log.tiering_mut().set_remote_state(partition.settings.tier.as_ref());
+        partition.log.tiering_mut().set_confirmed_end(0);
         partition.apply_journal_limit();
         partition.check_readded(None);
         partition.step_from(Event::Assigned, None);
@@ -160,7 +160,7 @@ impl Partition {
 
     /// The name of the directory and of the entries in the checkpoint files.
     pub(crate) fn log_name(&self) -> &TopicPartition {
-        self.log.partition()
+        self.log.dir().partition()
     }
 
     /// Whether the topic is deleted but kept.
@@ -230,7 +230,7 @@ impl Partition {
             self.log.set_config(Arc::clone(&settings.log));
         }
         let previous = std::mem::replace(&mut self.settings, settings);
-        self.log.set_remote_state(self.settings.tier.as_ref());
+        self.log.tiering_mut().set_remote_state(self.settings.tier.as_ref());
         self.apply_journal_limit();
         self.check_readded(Some(&previous.partition_state));
         self.step_from(Event::Assigned, Some(&previous));
@@ -273,7 +273,7 @@ impl Partition {
             assignment: &self.settings.partition_state,
             end,
             high_watermark: self.log.state().high_watermark(),
-            is_writing: self.log.has_write_job(),
+            is_writing: self.log.queue().has_write_job(),
             has_failed: self.log.failure().is_some(),
             rewind: self.due_rewind(),
             may_lack_remote: self.may_lack_remote_data(before),
@@ -286,7 +286,8 @@ impl Partition {
         }
         if effects.begin_epoch {
             // A consumer may ask where the epoch starts even if it has no records (KIP-320).
-            self.log.assign_epoch(self.leader_epoch(), end);
+            let epoch = self.leader_epoch();
+            self.log.epoch_cache_mut().assign(epoch, end);
         }
         if effects.role_changed {
             // After an unclean election, the new leader's log may end below the previous high watermark.

@@ -99,7 +99,7 @@ impl Partition {
         let is_consumer =
             matches!(isolation, FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted);
         if is_consumer {
-            self.log.record_consumer_read();
+            self.log.tail_mut().record_consumer_read();
         }
         let offsets = self.offsets();
         let limit = offsets.limit(isolation);
@@ -113,7 +113,7 @@ impl Partition {
         let is_local = matches!(result, Ok(Location::Memory(_) | Location::File(_)));
         let aborted = match isolation {
             FetchIsolation::TxnCommitted | FetchIsolation::Replay if is_local => {
-                self.log.search_aborted(from, limit)
+                self.log.segments().search_aborted(from, limit)
             }
             _ => None,
         };

@@ -33,16 +33,16 @@ impl Partition {
                 id: self.id(),
                 leader: self.settings.partition_state.leader,
                 remote_end: self.tier().map_or(0, |tier| tier.end),
-                next_upload_end: self.log.next_upload_end(),
+                next_upload_end: self.log.uploads().next_upload_end(),
                 end: self.log.state().end(),
             };
-            (replica, self.log.tiered_space())
+            (replica, self.log.uploads().tiered_space())
         })
     }
 
     /// Whether uploading a closed segment would let the broker free space.
     pub(crate) fn awaits_upload(&self) -> bool {
-        self.is_reclaimable() && self.log.next_upload_end().is_some()
+        self.is_reclaimable() && self.log.uploads().next_upload_end().is_some()
     }
 
     /// Removes the uploaded segments that end at or below `to`. The job deletes their files.
@@ -56,12 +56,13 @@ impl Partition {
     }
 
     pub(crate) fn skip_upload_lag(&mut self) {
-        self.log.skip_upload_lag();
+        let end = self.log.state().end();
+        self.log.tiering_mut().skip_upload_lag(end);
     }
 
     /// Whether the log must roll before the records below `offset` can leave the disk.
     pub(crate) fn must_roll_below(&self, offset: Offset) -> bool {
-        self.is_reclaimable() && self.log.is_active_below(offset)
+        self.is_reclaimable() && self.log.segments().is_active_below(offset)
     }
 
     /// Whether local compaction needs more than `scratch_bytes`, and the log shrinks without it.

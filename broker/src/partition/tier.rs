@@ -191,10 +191,10 @@ impl Partition {
     pub(crate) fn upload_backlog(&self, now: Now) -> Option<UploadBacklog> {
         let (log, lag_max_ms) = (&self.log, self.settings.copy_lag_max_ms);
         (self.is_leader() && self.is_upload_enabled()).then(|| {
-            let since_ms = log.oldest_local_only_ms();
+            let since_ms = log.uploads().oldest_local_only_ms();
             UploadBacklog {
-                bytes: log.local_only_bytes(),
-                segments: log.local_only_segment_count(),
+                bytes: log.uploads().local_only_bytes(),
+                segments: log.uploads().local_only_segment_count(),
                 since_ms,
                 overdue_ms: since_ms
                     .map_or(0, |ms| overdue_ms(ms, lag_max_ms, log.config(), now.wall_ms)),
@@ -204,7 +204,10 @@ impl Partition {
 
     /// Returns a time before which all records are in the bucket, if this replica has any to upload.
     pub(crate) fn uploaded_until_ms(&self) -> Option<i64> {
-        self.log.uploaded_until_ms().filter(|_| self.is_leader() && self.is_upload_enabled())
+        self.log
+            .uploads()
+            .uploaded_until_ms()
+            .filter(|_| self.is_leader() && self.is_upload_enabled())
     }
 
     /// Makes the uploads of a replicated partition wait for local compaction, if `is_compacted`.
@@ -218,17 +221,18 @@ impl Partition {
     /// Whether the active segment has reached the maximum upload lag. Followers roll too, because they can delete only closed
     /// segments.
     pub(crate) fn is_upload_roll_due(&self, now: Now) -> bool {
-        self.is_upload_enabled() && self.log.is_roll_due(self.settings.copy_lag_max_ms, now)
+        self.is_upload_enabled()
+            && self.log.segments().is_roll_due(self.settings.copy_lag_max_ms, now)
     }
 
     /// Whether a segment is ready for upload.
     pub(crate) fn is_upload_due(&self, now: Now) -> bool {
-        !self.settings.may_be_rewound && self.log.is_copy_due(now)
+        !self.settings.may_be_rewound && self.log.uploads().is_copy_due(now)
     }
 
     /// The jobs that read the next segments to upload.
     pub(crate) fn upload_jobs(&self, now: Now) -> impl Iterator<Item = CopyJob> {
-        self.log.copy_jobs(now).take_while(|_| !self.settings.may_be_rewound)
+        self.log.uploads().copy_jobs(now).take_while(|_| !self.settings.may_be_rewound)
     }
 
     /// The job that reads local records to replace a corrupt remote segment. `remote_cleaned` is the offset up to which remote
@@ -241,11 +245,11 @@ impl Partition {
         // Do not upload records that remote compaction has already removed, because their
         // tombstones may be gone.
         let is_less_compacted =
-            self.log.checkpoint().cleaned_offset.is_some_and(|it| it < remote_cleaned);
+            self.log.compaction().cleaned_offset().is_some_and(|it| it < remote_cleaned);
         if is_less_compacted && offsets.start < remote_cleaned {
             return None;
         }
-        self.log.recopy_job(offsets)
+        self.log.uploads().recopy_job(offsets)
     }
 
     /// The job that compacts remote segments.
@@ -270,7 +274,7 @@ impl Partition {
     }
 
     pub(crate) fn segment_bases(&self) -> Vec<Offset> {
-        self.log.segment_bases()
+        self.log.segments().bases().collect()
     }
 
     /// Returns, once per retention check, the offsets whose objects must be confirmed before their local copies go.
@@ -280,17 +284,17 @@ impl Partition {
 
     /// Lets local retention delete the uploaded segments up to `end`.
     pub(crate) fn confirm_remote_copies(&mut self, end: Offset) {
-        self.log.set_confirmed_end(end);
+        self.log.tiering_mut().set_confirmed_end(end);
     }
 
     /// The bytes that are not in remote storage.
     pub(crate) fn local_only_bytes(&self) -> u64 {
-        self.log.local_only_bytes()
+        self.log.uploads().local_only_bytes()
     }
 
     /// The offsets that are neither on local disk nor in the manifest.
     pub(crate) fn missing_offsets(&self) -> Option<Range<Offset>> {
-        self.log.missing_range()
+        self.log.uploads().missing_range()
     }
 
     /// Advances a leader's log start to the manifest pointer's, up to the high watermark. The

@@ -197,7 +197,7 @@ impl ReplicaManager {
             blocking(&*self.node.world.tasks, Pool::Flush, move || (job.sync_records(), job)).await;
         loaded.flush = Some(job);
         match (result, &mut loaded.log) {
-            (Ok(end), Ok((log, _))) => log.complete_record_sync(end),
+            (Ok(end), Ok((log, _))) => log.flush_progress_mut().complete_record_sync(end),
             (Err(error), log) if !error.is_full() => {
                 self.logs.report_disk_error(&error, false);
                 *log = Err((error.to_string(), false));
@@ -239,12 +239,12 @@ impl ReplicaManager {
                     // topics, that excludes records that are not flushed yet.
                     let committed_end = match settings.durability {
                         Durability::Replicated => log.state().end(),
-                        Durability::Fsync => log.flushed_offset(),
+                        Durability::Fsync => log.flush_progress().flushed_offset(),
                     };
                     log.advance_high_watermark(committed_end);
                 }
-                log.set_tail_cap(self.tail_cap());
-                self.logs.storage.add(log.size_bytes());
+                log.tail_mut().set_cap(self.tail_cap());
+                self.logs.storage.add(log.segments().size_bytes());
                 let partition = Partition::new(id, log, settings, self.now());
                 let partition = Rc::new(RefCell::new(partition));
                 if let Some(job) = flush {

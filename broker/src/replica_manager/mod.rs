@@ -191,9 +191,9 @@ impl ReplicaManager {
             return Err(PartitionUnavailable::BeingRemoved);
         }
         let mut log = self.logs.log_dir.create(&name, id.topic, Arc::clone(&settings.log));
-        log.set_tail_cap(self.tail_cap());
+        log.tail_mut().set_cap(self.tail_cap());
         if let Some(rejections) = self.early_rejections.borrow_mut().remove(&id) {
-            log.seed_producers(rejections);
+            log.producer_state_mut().replace(rejections);
         }
         let partition = Rc::new(RefCell::new(Partition::new(id, log, settings, self.now())));
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));

@@ -41,7 +41,7 @@ impl Chunk {
 
 /// Contiguous chunks that end at the log end offset.
 #[derive(Default)]
-pub(crate) struct TailCache {
+pub struct TailCache {
     chunks: VecDeque<Chunk>,
     bytes: usize,
     cap: usize,
@@ -56,11 +56,13 @@ impl TailCache {
         Self { chunks: VecDeque::new(), bytes: 0, cap, unread_bytes: 0, was_missed: false }
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    /// Returns the size of the cache.
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(crate) fn set_cap(&mut self, cap: usize) {
+    /// Sets the capacity to which appends trim the cache. 0 disables it.
+    pub fn set_cap(&mut self, cap: usize) {
         self.cap = cap;
         self.trim(cap);
     }
@@ -82,8 +84,8 @@ impl TailCache {
     }
 
     /// Evicts the oldest chunks until at most `max_bytes` remain. Returns the number of bytes
-    /// evicted.
-    pub(crate) fn trim(&mut self, max_bytes: usize) -> usize {
+    /// evicted. Later appends refill the cache up to its capacity.
+    pub fn trim(&mut self, max_bytes: usize) -> usize {
         let before = self.bytes;
         while self.bytes > max_bytes
             && let Some(oldest) = self.chunks.pop_front()
@@ -97,7 +99,8 @@ impl TailCache {
         before - self.bytes
     }
 
-    pub(crate) fn record_consumer_read(&mut self) {
+    /// Records that a consumer is reading. Without consumers, the cache keeps few committed records.
+    pub fn record_consumer_read(&mut self) {
         self.unread_bytes = 0;
     }
 

@@ -18,7 +18,7 @@ fn idle_partition_has_no_files() {
     let fixture = LogFixture::new(small_config());
     let log = fixture.dir.create(&partition(), crate::harness::TOPIC_ID, fixture.config.clone());
     assert_eq!(log.open_files(), 0);
-    assert!(log.search_size(3).is_none());
+    assert!(log.segments().search_size(3).is_none());
     assert!(!fixture.disk.exists(&fixture.partition_dir()));
 }
 
@@ -28,8 +28,11 @@ fn the_size_from_an_offset_on_is_not_an_average() {
     for len in [[100; 500].as_slice(), &[50_000; 2]].concat() {
         fixture.append(&LogFixture::batch(&[&"x".repeat(len)], NOW_MS));
     }
-    assert_eq!(fixture.log.search_size(0).unwrap().run(), fixture.log.size_bytes());
-    assert!((100_000..105_000).contains(&fixture.log.search_size(500).unwrap().run()));
+    assert_eq!(
+        fixture.log.segments().search_size(0).unwrap().run(),
+        fixture.log.segments().size_bytes()
+    );
+    assert!((100_000..105_000).contains(&fixture.log.segments().search_size(500).unwrap().run()));
 }
 
 #[test]
@@ -46,9 +49,9 @@ fn queued_batches_are_written_once_and_read_from_memory_or_disk() {
     let expected = fixture.records(0);
     assert_eq!(expected.len(), 6);
     assert_eq!(expected[5], (5, "e".to_owned()));
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     assert_eq!(fixture.records(0), expected);
-    fixture.log.release_files();
+    fixture.log.segments_mut().release_files();
     assert_eq!(fixture.records(2), expected[2..]);
 }
 
@@ -59,7 +62,7 @@ fn fetch_inside_a_batch_returns_the_whole_batch() {
     fixture.append(&LogFixture::batch(&["d"], NOW_MS));
     for is_trimmed in [false, true] {
         if is_trimmed {
-            fixture.log.trim_tail(0);
+            fixture.log.tail_mut().trim(0);
         }
         assert_eq!(records_of(&fixture.read(1, 1).unwrap()).len(), 3);
         assert_eq!(records_of(&fixture.read(1, 10_000).unwrap()).len(), 4);
@@ -75,8 +78,8 @@ fn oversized_batch_is_not_skipped() {
     for value in ["a", &large, "b", &large, "c", &large, "d"] {
         fixture.append(&LogFixture::batch(&[value], NOW_MS));
     }
-    assert!(fixture.log.segment_count() > 1);
-    fixture.log.trim_tail(0);
+    assert!(fixture.log.segments().len() > 1);
+    fixture.log.tail_mut().trim(0);
     let request = storage::ReadRequest { from: 1, limit: 7, max_bytes: 300, at_least_one: false };
     let storage::ReadSource::File(job) = fixture.log.read(request).unwrap() else {
         panic!("trimmed")
@@ -92,7 +95,7 @@ fn read_stops_at_the_limit_offset() {
     }
     for is_trimmed in [false, true] {
         if is_trimmed {
-            fixture.log.trim_tail(0);
+            fixture.log.tail_mut().trim(0);
         }
         let request =
             storage::ReadRequest { from: 0, limit: 2, max_bytes: 10_000, at_least_one: true };
@@ -131,7 +134,7 @@ fn last_five_batches_are_deduplicated_after_roll_and_restart() {
     for sequence in 0..40 {
         fixture.append(&LogFixture::batch(&["a"], NOW_MS).producer(9, 0, sequence));
     }
-    assert!(fixture.log.segment_count() > 3);
+    assert!(fixture.log.segments().len() > 3);
     for is_clean in [true, false] {
         fixture = if is_clean { fixture.close().0 } else { fixture.kill().unwrap().0 };
         for sequence in 35..40 {
@@ -170,7 +173,7 @@ fn timestamp_lookup_handles_compressed_and_out_of_order_records() {
             }
             fixture.append(&builder);
         }
-        assert!(fixture.log.segment_count() > 1);
+        assert!(fixture.log.segments().len() > 1);
         let find = |fixture: &LogFixture, timestamp| {
             let query = TimestampQuery::AtOrAfter(timestamp);
             let found = fixture.log.search_timestamp(query).run().unwrap();
@@ -377,7 +380,7 @@ fn open_transaction_holds_last_stable_offset_and_abort_is_listed() {
     fixture.log.advance_high_watermark(5);
     assert_eq!(fixture.log.last_stable_offset(), 5);
     let aborted = |fixture: &LogFixture, from, to| {
-        fixture.log.search_aborted(from, to).map_or(0, |job| job.run().unwrap().len())
+        fixture.log.segments().search_aborted(from, to).map_or(0, |job| job.run().unwrap().len())
     };
     assert_eq!((aborted(&fixture, 0, 5), aborted(&fixture, 0, 1)), (1, 0));
     fixture.flush();
@@ -395,11 +398,11 @@ fn retention_deletes_expired_segments_and_their_files() {
         fixture.append(&LogFixture::batch(&["some value or other"], NOW_MS - 3500 + index * 50));
     }
     fixture.flush();
-    let before = fixture.log.segment_count();
+    let before = fixture.log.segments().len();
     let job = fixture.log.apply_retention(now()).unwrap();
     let start = fixture.log.state().start();
-    assert!(start > 0 && fixture.log.segment_count() < before);
-    assert_eq!(job.run().unwrap().segments, before - fixture.log.segment_count());
+    assert!(start > 0 && fixture.log.segments().len() < before);
+    assert_eq!(job.run().unwrap().segments, before - fixture.log.segments().len());
     assert!(matches!(fixture.read(start - 1, 10), Err(ReadError::OutOfRange { .. })));
     assert_eq!(fixture.records(start).len(), usize::try_from(60 - start).unwrap());
     // A day later, all segments have expired, and an empty one preserves the log end offset.
@@ -421,7 +424,7 @@ fn producer_state_survives_expiry_of_all_its_records() {
     let job = fixture.log.apply_retention(later).unwrap();
     fixture.flush();
     job.run().unwrap();
-    assert_eq!(fixture.log.size_bytes(), 0);
+    assert_eq!(fixture.log.segments().size_bytes(), 0);
     let (mut fixture, _) = fixture.kill().unwrap();
     assert!(fixture.append(&batch).is_duplicate);
 }
@@ -462,8 +465,8 @@ fn batches_before_a_corrupt_batch_are_served() {
         for value in ["a", "b", "c"] {
             fixture.append(&LogFixture::batch(&[value], NOW_MS));
         }
-        fixture.log.trim_tail(0);
-        let size = fixture.log.size_bytes() / 3;
+        fixture.log.tail_mut().trim(0);
+        let size = fixture.log.segments().size_bytes() / 3;
         let path = fixture.partition_dir().join("00000000000000000000.log");
         let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
         file.write_all_at(&[std::io::IoSlice::new(&[0xa5])], size + position).unwrap();
@@ -482,7 +485,7 @@ fn corrupt_bytes_are_never_served() {
     let mut fixture = LogFixture::new(LogConfig::default());
     fixture.append(&LogFixture::batch(&["a"], NOW_MS));
     fixture.append(&LogFixture::batch(&["b"], NOW_MS));
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     let path = fixture.partition_dir().join("00000000000000000000.log");
     let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
     file.write_all_at(&[std::io::IoSlice::new(&[0xff])], 65).unwrap();
@@ -499,7 +502,7 @@ fn bit_flip_in_any_byte_is_detected() {
     }
     let expected = fixture.records(0);
     fixture.flush();
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     let path = fixture.partition_dir().join("00000000000000000000.log");
     let file = fixture.disk.open(&path, OpenMode::Write).unwrap();
     let valid = fixture.disk.read(&path).unwrap();
@@ -559,15 +562,15 @@ fn failed_deletion_can_be_retried() {
 #[test]
 fn tail_cache_grows_only_for_lagging_consumers() {
     let mut fixture = LogFixture::new(LogConfig::default());
-    fixture.log.set_tail_cap(16 << 20);
+    fixture.log.tail_mut().set_cap(16 << 20);
     let cached_mib = |fixture: &mut LogFixture, has_consumer: bool| {
         for _ in 0..40 {
             fixture.append(&LogFixture::batch(&[&"x".repeat(100_000)], NOW_MS));
             if has_consumer {
-                fixture.log.record_consumer_read();
+                fixture.log.tail_mut().record_consumer_read();
             }
         }
-        fixture.log.tail_bytes().div_ceil(1 << 20)
+        fixture.log.tail().bytes().div_ceil(1 << 20)
     };
     assert_eq!(cached_mib(&mut fixture, true), 1);
     fixture.read(0, 1).unwrap();
@@ -578,9 +581,9 @@ fn tail_cache_grows_only_for_lagging_consumers() {
 #[test]
 fn tail_cache_counts_the_overhead_of_tiny_writes() {
     let mut fixture = LogFixture::new(LogConfig::default());
-    fixture.log.set_tail_cap(1 << 20);
+    fixture.log.tail_mut().set_cap(1 << 20);
     for _ in 0..100 {
         fixture.append(&LogFixture::batch(&["x"], NOW_MS));
     }
-    assert!(fixture.log.tail_bytes() as u64 > 2 * fixture.log.size_bytes());
+    assert!(fixture.log.tail().bytes() as u64 > 2 * fixture.log.segments().size_bytes());
 }

@@ -15,7 +15,7 @@ use crate::harness::{LogFixture, NOW_MS, now, records_of, small_config};
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::{LeaderEpoch, Now, Offset};
-use storage::{CompactError, FileRead, ReadError, ReadRequest, ReadSource};
+use storage::{CompactError, FileRead, ReadError, ReadRequest, ReadSource, Truncation};
 use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker, batch, filter};
 use world::disk::{DirEntry, LockGuard, Space};
 use world::simulated::{Simulation, SimulationOptions};
@@ -27,7 +27,7 @@ fn compact_config() -> LogConfig {
 
 /// Like [`read_all_keys`], but bypasses the tail cache.
 fn keys_on_disk(fixture: &mut LogFixture) -> Vec<(Offset, char)> {
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     read_all_keys(fixture)
 }
 
@@ -54,14 +54,14 @@ fn compaction_keeps_the_latest_record_of_each_key_and_its_offset() {
         (0..100).for_each(|_| append(&mut fixture, "ABCD", codec));
         let end = fixture.log.state().end();
         let before = latest_offsets(&keys_on_disk(&mut fixture));
-        let segments = fixture.log.segment_count();
+        let segments = fixture.log.segments().len();
         compact(&mut fixture, now(), usize::MAX);
         let after = read_all_keys(&mut fixture);
         assert_eq!(keys_on_disk(&mut fixture), after, "the tail cache must match the disk");
         assert!(after.len() < 150, "{after:?}");
         assert_eq!(latest_offsets(&after), before);
         assert_eq!(fixture.log.state().end(), end);
-        assert!(fixture.log.segment_count() < segments, "small segments are merged");
+        assert!(fixture.log.segments().len() < segments, "small segments are merged");
         let (mut fixture, report) = fixture.close();
         assert_eq!((report.truncated, report.missing_offsets), (None, 0));
         assert_eq!(keys_on_disk(&mut fixture), after);
@@ -115,13 +115,13 @@ fn empty_epoch_before_a_gap_is_dropped() {
             (LogFixture::new(compact_config()), LogFixture::new(compact_config()));
         append(&mut leader, "X", Codec::None);
         follower.replicate_from(&mut leader);
-        follower.log.assign_epoch(LeaderEpoch(1), 1);
+        follower.log.epoch_cache_mut().assign(LeaderEpoch(1), 1);
         follower.flush();
         (0..3).for_each(|_| append(&mut leader, "X", Codec::None));
         leader.epoch = 2;
         (0..60).for_each(|_| append(&mut leader, "X", Codec::None));
         compact(&mut leader, now(), usize::MAX);
-        leader.log.trim_tail(0);
+        leader.log.tail_mut().trim(0);
         follower.replicate_from(&mut leader);
         if is_killed {
             (follower, _) = follower.kill().unwrap();
@@ -263,7 +263,7 @@ fn merged_segments_leave_no_producer_snapshots() {
         let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
         entries.iter().filter(|entry| entry.name.ends_with(".snapshot")).count()
     };
-    assert!(snapshots(&fixture) <= fixture.log.segment_count() + 1, "{}", snapshots(&fixture));
+    assert!(snapshots(&fixture) <= fixture.log.segments().len() + 1, "{}", snapshots(&fixture));
     // Add the leftover snapshots of an earlier version.
     for offset in 1..100 {
         let path = fixture.partition_dir().join(format!("{offset:020}.snapshot"));
@@ -271,7 +271,7 @@ fn merged_segments_leave_no_producer_snapshots() {
     }
     simulation.kill(host);
     let (fixture, _) = fixture.restart_on(simulation.world(host).disk).unwrap();
-    assert!(snapshots(&fixture) <= fixture.log.segment_count() + 1, "{}", snapshots(&fixture));
+    assert!(snapshots(&fixture) <= fixture.log.segments().len() + 1, "{}", snapshots(&fixture));
 }
 
 #[test]
@@ -299,9 +299,9 @@ fn truncation_cancels_the_pass() {
     let mut job = start_compaction(&mut fixture, now()).unwrap();
     let replacement = job.step().unwrap().unwrap();
     fixture.log.apply_compaction(replacement);
-    assert!(fixture.log.is_compaction_active(&job));
-    fixture.log.truncate_fully_and_start_at(1000).unwrap();
-    assert!(!fixture.log.is_compaction_active(&job));
+    assert!(fixture.log.compaction().is_active(&job));
+    fixture.truncate(Truncation::StartAt(1000));
+    assert!(!fixture.log.compaction().is_active(&job));
 }
 
 /// The checksum does not cover the base offset, and a segment's last batch has no successor that
@@ -342,12 +342,12 @@ fn cancelled_pass_stops_immediately_and_leaves_no_files() {
     let mut fixture = LogFixture::new(compact_config());
     (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
     let mut job = start_compaction(&mut fixture, now()).unwrap();
-    fixture.log.interrupt_compaction();
+    fixture.log.compaction().interrupt();
     assert!(matches!(job.step(), Err(CompactError::Interrupted)));
-    assert!(!fixture.log.is_compaction_active(&job));
+    assert!(!fixture.log.compaction().is_active(&job));
     let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
     assert!(entries.iter().all(|entry| !entry.name.contains("cleaned")), "{entries:?}");
-    fixture.log.finish_compaction(&job);
+    fixture.log.compaction_mut().finish(&job);
     assert!(start_compaction(&mut fixture, now()).is_some());
 }
 
@@ -361,11 +361,11 @@ fn retention_waits_for_a_pass_and_runs_before_the_next() {
     let later = Now { wall_ms: NOW_MS + 5000, ..now() };
     loop {
         assert!(fixture.log.apply_retention(later).is_none(), "retention must wait for the pass");
-        assert!(fixture.log.is_compaction_active(&job), "the pass must not be cancelled");
+        assert!(fixture.log.compaction().is_active(&job), "the pass must not be cancelled");
         let Some(replacement) = job.step().unwrap() else { break };
         fixture.log.apply_compaction(replacement);
     }
-    fixture.log.finish_compaction(&job);
+    fixture.log.compaction_mut().finish(&job);
     assert!(fixture.log.checkpoint().cleaned_offset > Some(0), "the pass has completed");
     (0..60).for_each(|_| append(&mut fixture, "ABCDEFGH", Codec::None));
     assert!(
@@ -381,7 +381,7 @@ fn retention_waits_for_a_pass_and_runs_before_the_next() {
 #[test]
 fn pass_waits_for_pending_index_flush() {
     let mut fixture = LogFixture::new(compact_config());
-    while fixture.log.segment_count() < 2 {
+    while fixture.log.segments().len() < 2 {
         fixture.flush();
         append(&mut fixture, "ABCDEFGH", Codec::None);
     }
@@ -447,7 +447,7 @@ fn follower_keeps_compaction_gaps_after_compaction_is_disabled() {
     let expected = keys_on_disk(&mut leader);
     let mut follower = LogFixture::new(LogConfig { segment_bytes: 400, ..small_config() });
     follower.replicate_from(&mut leader);
-    assert!(follower.log.segment_count() > 5);
+    assert!(follower.log.segments().len() > 5);
     assert_eq!(keys_on_disk(&mut follower), expected);
     follower.flush();
     let (follower, report) = follower.kill().unwrap();

@@ -70,7 +70,7 @@ fn batch_that_is_too_large_in_the_topic_codec_is_rejected() {
             ..
         }))
     ));
-    assert_eq!(fixture.log.queued_bytes(), 0);
+    assert!(fixture.log.queue().is_empty());
 }
 
 #[test]

@@ -5,8 +5,8 @@
 use std::io::IoSlice;
 
 use engine::log::LogConfig;
-use storage::OpenError;
 use storage::dump::{DumpEntry, dump};
+use storage::{OpenError, Truncation};
 use wire::record::Batches;
 use world::OpenMode;
 
@@ -31,7 +31,7 @@ fn write(fixture: &mut LogFixture, sizes: &[usize]) -> Vec<String> {
         );
         fixture.admit(&LogFixture::batch(&[values.last().unwrap()], NOW_MS)).unwrap();
     }
-    while fixture.log.queued_bytes() > 0 {
+    while !fixture.log.queue().is_empty() {
         fixture.log.write_job(usize::MAX, now()).inspect(storage::WriteJob::run);
         fixture.log.write(now()).unwrap();
     }
@@ -40,7 +40,7 @@ fn write(fixture: &mut LogFixture, sizes: &[usize]) -> Vec<String> {
 }
 
 fn values(fixture: &mut LogFixture) -> Vec<String> {
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     fixture.records(0).into_iter().map(|(_, value)| value).collect()
 }
 
@@ -81,7 +81,7 @@ fn only_the_active_segment_is_padded_and_none_after_a_clean_shutdown() {
     assert!(matches!(padding(&fixture)[..], [0, 0, (1..)]));
     fixture.flush();
     let (disk, path) = (fixture.disk.clone(), last_segment(&fixture).0);
-    let size = fixture.log.size_bytes();
+    let size = fixture.log.segments().size_bytes();
     let mut fixture =
         fixture.close_and_check(|| assert_eq!(disk.read(&path).unwrap().len() as u64, size / 3)).0;
     assert_eq!(values(&mut fixture), expected);
@@ -96,7 +96,7 @@ fn only_a_replica_without_readers_bypasses_the_page_cache() {
         let mut fixture = LogFixture::on_disk(disk, "/data".into(), config);
         let mut expected = Vec::new();
         for has_readers in [true, false, true] {
-            fixture.log.set_has_readers(has_readers);
+            fixture.log.write_policy_mut().set_has_readers(has_readers);
             expected.extend(write(&mut fixture, &[100]));
             assert_eq!(padding(&fixture) == [0], has_readers);
         }
@@ -113,7 +113,7 @@ fn reverted_and_truncated_batches_do_not_return_with_the_next_write() {
     fixture.log.discard_queued();
     expected.extend(write(&mut fixture, &[50]));
     write(&mut fixture, &[700, 9_000]);
-    assert_eq!(fixture.log.truncate_to(2).unwrap(), 2);
+    assert_eq!(fixture.truncate(Truncation::To(2)), 2);
     expected.extend(write(&mut fixture, &[20]));
     assert_ne!(padding(&fixture), [0]);
     assert_eq!(values(&mut fixture.kill().unwrap().0), expected);
@@ -136,9 +136,9 @@ fn zeros_in_place_of_flushed_batches_or_before_other_bytes_are_damage() {
     let zeroed = |is_flushed: bool, batches_after: usize| {
         let mut fixture = LogFixture::new(config(1 << 20));
         write(&mut fixture, &[100]);
-        let start = fixture.log.size_bytes();
+        let start = fixture.log.segments().size_bytes();
         write(&mut fixture, &[100]);
-        let zeros = vec![0; usize::try_from(fixture.log.size_bytes() - start).unwrap()];
+        let zeros = vec![0; usize::try_from(fixture.log.segments().size_bytes() - start).unwrap()];
         write(&mut fixture, &vec![100; batches_after]);
         if is_flushed {
             fixture.flush();
@@ -157,7 +157,7 @@ fn a_zeroed_tail_is_reported_however_short_it_is() {
     for sizes in [&[100][..], &[900_000; 3]] {
         let mut fixture = LogFixture::new(config(1 << 30));
         write(&mut fixture, &[100]);
-        let size = fixture.log.size_bytes();
+        let size = fixture.log.segments().size_bytes();
         write(&mut fixture, sizes);
         let (path, len) = last_segment(&fixture);
         let file = fixture.disk.open(&path, OpenMode::Write).unwrap();

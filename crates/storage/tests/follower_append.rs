@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::harness::{LogFixture, NOW_MS, last_segment, now, small_config};
 use engine::LeaderEpoch;
 use engine::log::LogConfig;
-use storage::AppendError;
+use storage::{AppendError, Truncation};
 use world::OpenMode;
 use world::real::RealDisk;
 use world::simulated::{Simulation, SimulationOptions};
@@ -49,7 +49,7 @@ fn former_leader_without_records_accepts_batches_of_older_epochs() {
     leader.append(&LogFixture::batch(&["a"], NOW_MS));
     let bytes = leader.read(0, 700).unwrap().concat();
     let mut follower = LogFixture::new(small_config());
-    follower.log.assign_epoch(LeaderEpoch(9), 0);
+    follower.log.epoch_cache_mut().assign(LeaderEpoch(9), 0);
     assert_eq!(follower.log.latest_epoch(), None, "the log has no records");
     follower.log.admit_replica(&bytes, now()).unwrap();
     follower.log.write(now()).unwrap();
@@ -69,9 +69,9 @@ fn log_that_starts_inside_a_batch_is_replicated() {
         if is_truncated {
             follower.replicate_from(&mut leader);
             follower.log.advance_start(5);
-            assert_eq!(follower.log.truncate_to(7).unwrap(), 5, "the whole batch is removed");
+            assert_eq!(follower.truncate(Truncation::To(7)), 5, "the whole batch is removed");
         } else {
-            follower.log.truncate_fully_and_start_at(5).unwrap();
+            follower.truncate(Truncation::StartAt(5));
         }
         follower.checkpoint();
         leader.log.advance_start(5);
@@ -80,7 +80,7 @@ fn log_that_starts_inside_a_batch_is_replicated() {
             assert_eq!(follower.log.state(), leader.log.state());
             assert_eq!(follower.log.epochs(), leader.log.epochs());
             assert_eq!(follower.log.producers(), leader.log.producers());
-            assert_eq!((follower.records(5).len(), follower.log.segment_count()), (6, 1));
+            assert_eq!((follower.records(5).len(), follower.log.segments().len()), (6, 1));
         };
         check(&mut follower);
         // Crash before a checkpoint covers the replicated batches.
@@ -101,7 +101,7 @@ fn torn_batch_containing_the_log_start_is_replicated_again() {
         let mut leader = LogFixture::new(small_config());
         leader.append(&LogFixture::batch(&["a"; 10], NOW_MS));
         let mut follower = LogFixture::new(small_config());
-        follower.log.truncate_fully_and_start_at(5).unwrap();
+        follower.truncate(Truncation::StartAt(5));
         follower.checkpoint();
         follower.replicate_from(&mut leader);
         let (path, len) = last_segment(&follower);
@@ -152,7 +152,7 @@ fn follower_returns_the_memory_of_a_catch_up() {
     for index in 0..1000 {
         leader.append(&LogFixture::batch(&["a"], NOW_MS).producer(1, 0, index));
     }
-    leader.log.trim_tail(0);
+    leader.log.tail_mut().trim(0);
     let fetched = leader.read(0, 1 << 20).unwrap().concat();
     for uses_job in [false, true] {
         let mut follower = LogFixture::new(LogConfig::default());
@@ -161,7 +161,7 @@ fn follower_returns_the_memory_of_a_catch_up() {
             follower.log.write_job(0, now()).unwrap().run();
         }
         follower.log.write(now()).unwrap();
-        let kept = follower.log.queue_memory_bytes();
+        let kept = follower.log.queue().memory_bytes();
         assert!(kept <= 2048, "{kept} bytes");
     }
 }

@@ -12,7 +12,7 @@ use engine::log::admit::Origin;
 use storage::dump::{DumpEntry, dump};
 use storage::journal::{JournalDamage, JournalLimits, JournalView};
 use storage::repair::Repair;
-use storage::{LogDir, OpenError};
+use storage::{LogDir, OpenError, Truncation};
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use world::simulated::{DiskControl, HostId, Simulation, SimulationOptions};
 use world::{Disk, OpenMode};
@@ -72,7 +72,7 @@ fn append_synced(fixture: &mut LogFixture, values: &[&str]) {
     for value in values {
         fixture.append(&LogFixture::batch(&[value], NOW_MS));
         fixture.sync_journal();
-        assert_eq!(fixture.log.flushed_offset(), fixture.log.state().end());
+        assert_eq!(fixture.log.flush_progress().flushed_offset(), fixture.log.state().end());
     }
 }
 
@@ -102,7 +102,7 @@ fn replay_restores_the_directory_epochs_producers_and_aborts() {
         assert_eq!(fixture.dir.discovered_partitions()[0].topic_id, Some(TOPIC_ID));
         assert_eq!(fixture.log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 2)));
         assert!(fixture.admit(&last).unwrap().is_duplicate);
-        assert_eq!(fixture.log.search_aborted(0, 3).unwrap().run().unwrap().len(), 1);
+        assert_eq!(fixture.log.segments().search_aborted(0, 3).unwrap().run().unwrap().len(), 1);
     });
 }
 
@@ -112,7 +112,7 @@ fn truncated_records_are_not_replayed_even_if_the_disk_was_full() {
         check(|machine, mut fixture| {
             append_synced(&mut fixture, &["kept", "removed"]);
             machine.control().set_capacity(capacity);
-            fixture.log.truncate_to(1).unwrap();
+            fixture.truncate(Truncation::To(1));
             machine.control().set_capacity(1 << 30);
             assert_eq!(values(&mut machine.lose_power(fixture)), ["kept"]);
         });
@@ -155,7 +155,7 @@ fn chunks_are_reused_only_after_a_flush_and_a_full_journal_is_bypassed() {
                 fixture.flush();
             }
             fixture.dir.journal().make_room(LIMITS, 0).unwrap();
-            assert_eq!(fixture.log.flushed_offset(), count);
+            assert_eq!(fixture.log.flush_progress().flushed_offset(), count);
         }
         let stats = fixture.dir.journal().stats();
         assert!(
@@ -257,7 +257,7 @@ fn view_shows_journaled_batches_and_changes_nothing() {
         dump(&*view.disk, &fixture.partition_dir(), &mut visit).unwrap();
         assert_eq!(
             (count, view.bytes, machine.control().files()),
-            (2, fixture.log.size_bytes(), files)
+            (2, fixture.log.segments().size_bytes(), files)
         );
     });
 }
@@ -280,7 +280,7 @@ fn overwritten_or_shortened_journal_yields_its_records_or_reports_damage() {
             }
             let view = JournalView::read(&fixture.disk, &fixture.partition_dir()).unwrap();
             assert!(
-                view.damage.is_some() || view.bytes == fixture.log.size_bytes(),
+                view.damage.is_some() || view.bytes == fixture.log.segments().size_bytes(),
                 "at {position}"
             );
             file.write_all_at(&[IoSlice::new(&intact)], 0).unwrap();
@@ -299,7 +299,7 @@ fn zeros_in_a_segment_are_replaced_also_in_the_same_boot_and_before_damage() {
                 .disk
                 .open(&path, OpenMode::Write)
                 .unwrap()
-                .set_len(fixture.log.size_bytes())
+                .set_len(fixture.log.segments().size_bytes())
                 .unwrap();
             if is_damaged {
                 append_synced(&mut fixture, &["damaged"]);
@@ -377,7 +377,7 @@ fn repair_restores_the_marker_of_the_right_producer_in_the_right_epoch() {
         Repair::plan(&disk, &fixture.partition_dir()).unwrap().remove_damage().unwrap();
         let fixture = fixture.restart_on(disk).unwrap().0;
         assert_eq!(fixture.log.end_offset_for_epoch(LeaderEpoch(2)), Some((LeaderEpoch(2), 2)));
-        let aborted = fixture.log.search_aborted(0, 6).unwrap().run().unwrap();
+        let aborted = fixture.log.segments().search_aborted(0, 6).unwrap().run().unwrap();
         assert_eq!(aborted.iter().map(|it| it.producer_id).collect::<Vec<_>>(), [2]);
     });
 }
@@ -591,7 +591,7 @@ fn truncation_below_a_run_without_appends_is_not_damage() {
         append_synced(&mut fixture, &["torn"]);
         machine.corrupt(machine.position_of("torn"));
         let mut fixture = machine.lose_power(fixture);
-        fixture.log.truncate_to(1).unwrap();
+        fixture.truncate(Truncation::To(1));
         fixture.checkpoint();
         assert!(!fixture.restart_on(machine.reboot()).unwrap().1.had_journal_damage);
     });

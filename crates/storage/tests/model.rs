@@ -10,8 +10,8 @@ use crate::harness::{LogFixture, NOW_MS, now, small_config};
 use engine::Offset;
 use engine::log::LogConfig;
 use proptest::prelude::*;
-use storage::FlushJob;
 use storage::journal::JournalLimits;
+use storage::{FlushJob, Truncation};
 use world::simulated::{HostId, Simulation, SimulationOptions};
 
 #[derive(Clone, Debug)]
@@ -151,13 +151,15 @@ impl ModelTest {
     fn step(&mut self, op: Op) {
         if let Some(limits) = self.journal {
             self.fixture.enable_journal(limits);
-            self.fixture.log.set_journal_limit(4000);
+            self.fixture.log.write_policy_mut().set_journal_limit(4000);
         }
         match op {
             Op::SyncJournal => {
                 self.fixture.sync_journal();
-                self.model.flushed_offset =
-                    self.model.flushed_offset.max(self.fixture.log.flushed_offset());
+                self.model.flushed_offset = self
+                    .model
+                    .flushed_offset
+                    .max(self.fixture.log.flush_progress().flushed_offset());
                 assert!(
                     self.model.flushed_offset == self.model.end || self.fixture.log.needs_flush()
                 );
@@ -188,7 +190,7 @@ impl ModelTest {
                 } else {
                     self.fixture.flush();
                 }
-                self.model.flushed_offset = self.fixture.log.flushed_offset();
+                self.model.flushed_offset = self.fixture.log.flush_progress().flushed_offset();
                 assert_eq!(self.model.flushed_offset, self.model.end);
             }
             Op::Read { from, max_bytes } => {
@@ -202,12 +204,12 @@ impl ModelTest {
                 assert_eq!(actual[..], expected[..actual.len()]);
             }
             Op::DropTailCache => {
-                self.fixture.log.trim_tail(0);
-                self.fixture.log.release_files();
+                self.fixture.log.tail_mut().trim(0);
+                self.fixture.log.segments_mut().release_files();
             }
             Op::Truncate { to } => {
                 let to = self.model.offset_at(to);
-                let end = self.fixture.log.truncate_to(to).unwrap();
+                let end = self.fixture.truncate(Truncation::To(to));
                 self.fixture.checkpoint();
                 self.model.truncate(to);
                 assert_eq!(end, self.model.end);
@@ -230,7 +232,7 @@ impl ModelTest {
 
     /// Checks that every index matches its segment, as it must after a clean shutdown.
     fn check_files(&self) {
-        if self.fixture.log.segment_count() == 0 {
+        if self.fixture.log.segments().is_empty() {
             return;
         }
         storage::dump::dump(&*self.fixture.disk, &self.fixture.partition_dir(), &mut |line| {
@@ -261,7 +263,7 @@ impl ModelTest {
     }
 
     fn failed_flush(&mut self, batched: bool, power_loss: bool) {
-        if self.fixture.log.segment_count() == 0 {
+        if self.fixture.log.segments().is_empty() {
             // It is unspecified whether a log without segments has anything to sync, such as its
             // directory.
             return;

@@ -48,9 +48,9 @@ fn kill_keeps_all_writes_and_only_unflushed_data_is_verified() {
     assert_eq!(report.rebuilt_indexes, []);
     assert_eq!(fixture.records(0), expected);
     assert_eq!(fixture.log.producers(), &producers);
-    assert_eq!(fixture.log.flushed_offset(), 100);
+    assert_eq!(fixture.log.flush_progress().flushed_offset(), 100);
     fixture.flush();
-    assert_eq!(fixture.log.flushed_offset(), 103);
+    assert_eq!(fixture.log.flush_progress().flushed_offset(), 103);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn lost_tail_before_an_empty_segment_is_detected_even_if_compacted() {
     for compact in [false, true] {
         let mut fixture =
             LogFixture::new(LogConfig { compact, segment_bytes: 400, ..small_config() });
-        while fixture.log.segment_count() < 2 {
+        while fixture.log.segments().len() < 2 {
             fixture.append(&LogFixture::batch(&["some value"], NOW_MS));
         }
         let end = fixture.log.state().end();
@@ -183,7 +183,7 @@ fn corrupt_base_offset_quarantines_the_log() {
 fn missing_segment_below_the_recovery_point_quarantines_the_log() {
     let mut fixture = filled_log(small_config(), 60);
     fixture.flush();
-    assert!(fixture.log.segment_count() > 2);
+    assert!(fixture.log.segments().len() > 2);
     let entries = fixture.disk.read_dir(&fixture.partition_dir()).unwrap();
     let logs: Vec<_> = entries.iter().filter(|entry| entry.name.ends_with(".log")).collect();
     fixture.disk.remove_file(&fixture.partition_dir().join(&logs[1].name)).unwrap();
@@ -526,7 +526,7 @@ fn scanning_only_segment_tails_preserves_epoch_start_offsets() {
             fixture.flush();
         }
     }
-    assert!(fixture.log.segment_count() > 3);
+    assert!(fixture.log.segments().len() > 3);
     let epochs = fixture.log.epochs().clone();
     let (fixture, _) = fixture.kill().unwrap();
     assert_eq!(fixture.log.epochs().starts(), epochs.starts());
@@ -569,7 +569,7 @@ fn epoch_start_offsets_survive_advancing_the_log_start() {
                 fixture.append(&LogFixture::batch(&["value"], NOW_MS));
             }
             fixture.flush();
-            assert!(fixture.log.segment_count() > 3);
+            assert!(fixture.log.segments().len() > 3);
             fixture.log.advance_start(start);
             let epochs = fixture.log.epochs().clone();
             let (mut fixture, start) = if is_clean {

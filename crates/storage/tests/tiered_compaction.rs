@@ -34,7 +34,7 @@ fn after(ms: i64) -> Now {
 
 /// Reads the offsets and keys of the whole log, from both tiers.
 fn read_all_keys(fixture: &mut LogFixture, bucket: &MemoryBucket) -> Vec<(Offset, char)> {
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     let (mut keys_read, mut offset) = (Vec::new(), fixture.log.state().start());
     while offset < fixture.log.state().end() {
         let end = collect_keys(&read(fixture, bucket, offset), &mut keys_read);
@@ -81,7 +81,7 @@ fn latest_record_of_each_key_is_kept_across_tiers() {
 
 /// Whether the local segments contain the tombstone of key `a`.
 fn has_local_tombstone(fixture: &mut LogFixture) -> bool {
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     let (mut keys_read, mut offset) = (Vec::new(), fixture.log.local_start());
     while offset < fixture.log.state().end() {
         offset = collect_keys(&fixture.read(offset, 300).unwrap(), &mut keys_read).unwrap();
@@ -179,13 +179,13 @@ fn upload_during_compaction_reads_the_original_segment_or_fails() {
     let first =
         fixture.disk.read(&fixture.partition_dir().join("00000000000000000000.log")).unwrap();
     let mut pass = start_compaction(&mut fixture, now()).unwrap();
-    let late_copy = fixture.log.copy_job(now()).expect("an upload does not wait for compaction");
-    let mut early_copy = fixture.log.copy_job(now()).unwrap();
+    let late_copy = fixture.copy_job(now()).expect("an upload does not wait for compaction");
+    let mut early_copy = fixture.copy_job(now()).unwrap();
     let mut object = early_copy.next_part(100).unwrap().unwrap().to_vec();
     while let Some(replacement) = pass.step().unwrap() {
         fixture.log.apply_compaction(replacement);
     }
-    fixture.log.finish_compaction(&pass);
+    fixture.log.compaction_mut().finish(&pass);
     while let Some(part) = early_copy.next_part(100).unwrap() {
         object.extend(part);
     }
@@ -208,10 +208,10 @@ fn upload_during_compaction_reads_the_original_segment_or_fails() {
 fn range_lost_in_quorum_recovery_is_reported_as_missing() {
     let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
     fill(&mut fixture, "ABC", 100);
-    let first = fixture.log.copy_job(now()).unwrap();
+    let first = fixture.copy_job(now()).unwrap();
     bucket.upload(&fixture, first, 1000).unwrap();
     let stale_tier = bucket.tier();
-    fixture.log.set_remote_state(Some(&stale_tier));
+    fixture.log.tiering_mut().set_remote_state(Some(&stale_tier));
     bucket.upload_all(&mut fixture, 1000);
     fixture
         .log
@@ -219,12 +219,12 @@ fn range_lost_in_quorum_recovery_is_reported_as_missing() {
         .expect("local retention has expired")
         .run()
         .unwrap();
-    fixture.log.trim_tail(0);
-    assert_eq!(fixture.log.missing_range(), None);
+    fixture.log.tail_mut().trim(0);
+    assert_eq!(fixture.log.uploads().missing_range(), None);
     let (local_start, limit) = (fixture.log.local_start(), fixture.log.state().end());
     for (remote_state, from) in [(Some(&stale_tier), stale_tier.end), (None, 0)] {
-        fixture.log.set_remote_state(remote_state);
-        assert_eq!(fixture.log.missing_range(), Some(from..local_start));
+        fixture.log.tiering_mut().set_remote_state(remote_state);
+        assert_eq!(fixture.log.uploads().missing_range(), Some(from..local_start));
         let request = ReadRequest { from, limit, max_bytes: 300, at_least_one: true };
         assert!(matches!(fixture.log.read(request), Ok(ReadSource::Remote)));
     }
@@ -239,23 +239,23 @@ fn replicated_compaction_gaps_are_not_reported_as_missing() {
     }
     fill(&mut leader, "Z", 30);
     compact(&mut leader, now(), usize::MAX);
-    leader.log.trim_tail(0);
+    leader.log.tail_mut().trim(0);
     let mut fixture = LogFixture::new(LogConfig { segment_bytes: 400, ..config() });
     fixture.replicate_from(&mut leader);
     fixture.flush();
-    assert_eq!(fixture.log.missing_range(), None);
+    assert_eq!(fixture.log.uploads().missing_range(), None);
     let mut bucket = MemoryBucket::default();
     let expected = read_all_keys(&mut fixture, &bucket);
-    while let Some(job) = fixture.log.copy_job(now()) {
+    while let Some(job) = fixture.copy_job(now()) {
         bucket.upload(&fixture, job, 1000).unwrap();
-        fixture.log.set_remote_state(Some(&bucket.tier()));
+        fixture.log.tiering_mut().set_remote_state(Some(&bucket.tier()));
         fixture
             .log
             .apply_retention(after(200_000))
             .expect("local retention has expired")
             .run()
             .unwrap();
-        assert_eq!(fixture.log.missing_range(), None);
+        assert_eq!(fixture.log.uploads().missing_range(), None);
     }
     assert!(bucket.objects.len() > 5);
     assert_eq!(read_all_keys(&mut fixture, &bucket), expected);
@@ -282,10 +282,10 @@ fn compaction_preserves_the_age_of_local_only_records() {
     // The second pass merges the output of the first with the next segment.
     compact(&mut fixture, after(1000), usize::MAX);
     fill(&mut fixture, "AB", 60);
-    let segments = fixture.log.segment_count();
+    let segments = fixture.log.segments().len();
     compact(&mut fixture, after(2000), usize::MAX);
-    assert!(fixture.log.segment_count() < segments);
-    assert_eq!(fixture.log.oldest_local_only_ms(), Some(NOW_MS));
+    assert!(fixture.log.segments().len() < segments);
+    assert_eq!(fixture.log.uploads().oldest_local_only_ms(), Some(NOW_MS));
 }
 
 /// Compaction can merge uploaded records and new ones into one segment.
@@ -294,15 +294,13 @@ fn new_record_in_a_partially_uploaded_segment_has_its_own_age() {
     let (mut fixture, mut bucket) = (LogFixture::new(config()), MemoryBucket::default());
     fill(&mut fixture, "AB", 60);
     bucket.upload_all(&mut fixture, 1000);
-    assert_eq!(fixture.log.oldest_local_only_ms(), Some(NOW_MS));
+    assert_eq!(fixture.log.uploads().oldest_local_only_ms(), Some(NOW_MS));
     let later = NOW_MS + 5000;
     fixture.append(&LogFixture::batch(&["x"], later));
-    fixture.log.set_remote_state(Some(&ManifestPointer {
-        end: fixture.log.state().end() - 1,
-        ..bucket.tier()
-    }));
-    assert_eq!(fixture.log.oldest_local_only_ms(), Some(later));
-    assert_eq!(fixture.log.uploaded_until_ms(), Some(NOW_MS), "a restore counts on less");
+    let tier = ManifestPointer { end: fixture.log.state().end() - 1, ..bucket.tier() };
+    fixture.log.tiering_mut().set_remote_state(Some(&tier));
+    assert_eq!(fixture.log.uploads().oldest_local_only_ms(), Some(later));
+    assert_eq!(fixture.log.uploads().uploaded_until_ms(), Some(NOW_MS), "a restore counts on less");
 }
 
 /// Another replica may have dropped the tombstone before tiering was enabled.
@@ -314,11 +312,11 @@ fn a_value_with_an_old_tombstone_is_never_uploaded() {
     append(&mut fixture, "a", Codec::None);
     fixture.flush();
     let later = after(config().tombstone_retention_ms + 60_000);
-    assert!(fixture.log.copy_job(later).is_some());
+    assert!(fixture.copy_job(later).is_some());
     fixture.log.compact_before_copy(true, later);
-    assert!(fixture.log.copy_job(later).is_none());
+    assert!(fixture.copy_job(later).is_none());
     compact(&mut fixture, later, usize::MAX);
-    assert!(fixture.log.copy_job(later).is_some());
+    assert!(fixture.copy_job(later).is_some());
     let mut keys_read = Vec::new();
     collect_keys(&fixture.read(0, 1 << 20).unwrap(), &mut keys_read);
     assert!(!keys_read.contains(&(0, 'A')), "{keys_read:?}");

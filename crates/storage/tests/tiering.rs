@@ -11,7 +11,9 @@ use engine::log::admit::Origin;
 use engine::log::{LogConfig, TieringConfig};
 use engine::tier::ManifestEntry;
 use engine::{LeaderEpoch, Now, Offset};
-use storage::{ReadError, ReadRequest, ResetState, SegmentInspector, TimestampAndOffset};
+use storage::{
+    ReadError, ReadRequest, ResetState, SegmentInspector, TimestampAndOffset, Truncation,
+};
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use world::OpenMode;
 
@@ -36,7 +38,7 @@ fn filled_with_epochs(config: LogConfig, batches: usize) -> LogFixture {
         fixture.append(&LogFixture::batch(&[&value, "other"], timestamp).producer(4, 0, sequence));
     }
     fixture.flush();
-    fixture.log.trim_tail(0);
+    fixture.log.tail_mut().trim(0);
     fixture
 }
 
@@ -54,7 +56,7 @@ fn uploaded_records_are_read_remotely_after_local_deletion() {
         let expected = fixture.records(0);
         assert!(fixture.log.apply_retention(later()).is_none(), "nothing was uploaded yet");
         bucket.upload_all(&mut fixture, part_size);
-        let closed = fixture.log.segment_count() - 1;
+        let closed = fixture.log.segments().len() - 1;
         assert!(closed > 3);
         assert_eq!(bucket.objects.len(), closed);
         let removed = fixture.log.apply_retention(later()).unwrap();
@@ -62,8 +64,8 @@ fn uploaded_records_are_read_remotely_after_local_deletion() {
         assert_eq!(removed.run().unwrap().segments, closed);
         let local_start = fixture.log.local_start();
         assert_eq!(Some(local_start), bucket.manifest.end());
-        assert_eq!((fixture.log.state().start(), fixture.log.segment_count()), (0, 1));
-        assert_eq!(fixture.log.local_only_bytes(), fixture.log.size_bytes());
+        assert_eq!((fixture.log.state().start(), fixture.log.segments().len()), (0, 1));
+        assert_eq!(fixture.log.uploads().local_only_bytes(), fixture.log.segments().size_bytes());
         assert_eq!(read_all(&mut fixture, &bucket, 0), expected);
         for from in [1, 57, local_start - 1, local_start] {
             let skipped = usize::try_from(from).unwrap();
@@ -189,16 +191,16 @@ fn new_leader_continues_uploading_at_the_remote_end() {
     // The previous leader had different segment boundaries.
     let previous_config = LogConfig { segment_bytes: 1500, ..tiered_config() };
     let previous_leader = filled_with_epochs(previous_config, 60);
-    let job = previous_leader.log.copy_job(now()).unwrap();
+    let job = previous_leader.copy_job(now()).unwrap();
     bucket.upload(&previous_leader, job, 1000).unwrap();
     let end = bucket.manifest.end().unwrap();
-    fixture.log.set_remote_state(Some(&bucket.tier()));
-    let counted = bucket.manifest.log_bytes() + fixture.log.local_only_bytes();
-    assert!(counted <= fixture.log.size_bytes(), "no bytes are counted twice");
-    let job = fixture.log.copy_job(now()).unwrap();
+    fixture.log.tiering_mut().set_remote_state(Some(&bucket.tier()));
+    let counted = bucket.manifest.log_bytes() + fixture.log.uploads().local_only_bytes();
+    assert!(counted <= fixture.log.segments().size_bytes(), "no bytes are counted twice");
+    let job = fixture.copy_job(now()).unwrap();
     assert_eq!(job.base(), end);
     bucket.upload(&fixture, job, 1000).unwrap();
-    fixture.log.set_remote_state(Some(&bucket.tier()));
+    fixture.log.tiering_mut().set_remote_state(Some(&bucket.tier()));
     bucket.upload_all(&mut fixture, 1000);
     fixture.log.apply_retention(later()).unwrap().run().unwrap();
     assert_eq!(read_all(&mut fixture, &bucket, 0), expected);
@@ -208,8 +210,8 @@ fn new_leader_continues_uploading_at_the_remote_end() {
 fn unflushed_or_corrupt_segment_is_not_uploaded() {
     let mut fixture = LogFixture::new(tiered_config());
     fill(&mut fixture, 60);
-    assert!(fixture.log.segment_count() > 2);
-    assert!(fixture.log.copy_job(now()).is_none(), "the segments are not flushed");
+    assert!(fixture.log.segments().len() > 2);
+    assert!(fixture.copy_job(now()).is_none(), "the segments are not flushed");
     fixture.flush();
     let path = fixture.partition_dir().join("00000000000000000000.log");
     let original = fixture.disk.read(&path).unwrap();
@@ -218,13 +220,13 @@ fn unflushed_or_corrupt_segment_is_not_uploaded() {
     for position in [7, 15, original.len() / 2, original.len() - 1] {
         file.write_all_at(&[IoSlice::new(&[original[position] ^ 1])], position as u64).unwrap();
         let mut bucket = MemoryBucket::default();
-        let job = fixture.log.copy_job(now()).unwrap();
+        let job = fixture.copy_job(now()).unwrap();
         let result = bucket.upload(&fixture, job, 1000);
         assert!(matches!(result, Err(ReadError::Corrupt { .. })), "byte {position}: {result:?}");
         file.write_all_at(&[IoSlice::new(&original[position..=position])], position as u64)
             .unwrap();
     }
-    let job = fixture.log.copy_job(now()).unwrap();
+    let job = fixture.copy_job(now()).unwrap();
     assert!(MemoryBucket::default().upload(&fixture, job, 1000).is_ok());
 }
 
@@ -236,7 +238,7 @@ fn old_active_segment_is_rolled_and_uploaded_with_producer_state() {
     fixture.flush();
     assert!(!fixture.log.roll_if_older(200_000, later()), "the segment is too recent");
     assert!(fixture.log.roll_if_older(100_000, later()));
-    assert!(fixture.log.copy_job(now()).is_none(), "the producer snapshot is not on disk yet");
+    assert!(fixture.copy_job(now()).is_none(), "the producer snapshot is not on disk yet");
     assert!(!fixture.log.roll_if_older(0, later()), "the new segment is empty");
     fixture.flush();
     bucket.upload_all(&mut fixture, 1000);
@@ -262,7 +264,7 @@ fn follower_of_uploaded_log() -> LogFixture {
     let mut bucket = MemoryBucket::default();
     bucket.upload_all(&mut leader, 1000);
     follower.tier = Some(bucket.tier());
-    follower.log.set_remote_state(follower.tier.as_ref());
+    follower.log.tiering_mut().set_remote_state(follower.tier.as_ref());
     follower
 }
 
@@ -318,14 +320,14 @@ fn segment_created_in_the_future_is_rolled_immediately() {
 fn range_lost_in_quorum_recovery_is_uploaded_again() {
     let (mut fixture, mut bucket) =
         (filled_with_epochs(tiered_config(), 100), MemoryBucket::default());
-    let first = fixture.log.copy_job(now()).unwrap();
+    let first = fixture.copy_job(now()).unwrap();
     bucket.upload(&fixture, first, 1000).unwrap();
     let stale_tier = bucket.tier();
-    fixture.log.set_remote_state(Some(&stale_tier));
+    fixture.log.tiering_mut().set_remote_state(Some(&stale_tier));
     MemoryBucket::default().upload_all(&mut fixture, 1000);
-    assert!(fixture.log.copy_job(now()).is_none());
-    fixture.log.set_remote_state(Some(&stale_tier));
-    assert_eq!(fixture.log.copy_job(now()).map(|job| job.base()), Some(stale_tier.end));
+    assert!(fixture.copy_job(now()).is_none());
+    fixture.log.tiering_mut().set_remote_state(Some(&stale_tier));
+    assert_eq!(fixture.copy_job(now()).map(|job| job.base()), Some(stale_tier.end));
 }
 
 fn transactional(value: &str, sequence: i32) -> BatchBuilder {
@@ -352,7 +354,7 @@ fn transaction_is_uploaded_once_ended_and_listed_in_each_segment() {
     fill(&mut fixture, 40);
     fixture.flush();
     fixture.append(&transactional("void as well", 1));
-    assert!(fixture.log.copy_job(now()).is_none(), "the transaction is still open");
+    assert!(fixture.copy_job(now()).is_none(), "the transaction is still open");
     let end = abort(&mut fixture);
     fill(&mut fixture, 40);
     fixture.flush();
@@ -405,16 +407,16 @@ fn uncommitted_records_are_not_uploaded() {
     assert!(fixture.log.roll_if_older(0, later()));
     fixture.flush();
     fixture.flush();
-    assert!(fixture.log.copy_job(now()).is_none(), "a new leader may not have the record");
+    assert!(fixture.copy_job(now()).is_none(), "a new leader may not have the record");
     fixture.log.advance_high_watermark(1);
-    assert!(fixture.log.copy_job(now()).is_some());
+    assert!(fixture.copy_job(now()).is_some());
 }
 
 #[test]
 fn lost_transaction_marker_does_not_block_the_last_stable_offset() {
     let (mut fixture, mut bucket) = (LogFixture::new(tiered_config()), MemoryBucket::default());
     fixture.append(&transactional("void", 0));
-    while fixture.log.segment_count() < 2 {
+    while fixture.log.segments().len() < 2 {
         fill(&mut fixture, 1);
     }
     abort(&mut fixture);
@@ -425,7 +427,7 @@ fn lost_transaction_marker_does_not_block_the_last_stable_offset() {
     let (last, _) = bucket.segment(&fixture, end - 1);
     let mut replica = LogFixture::new(tiered_config());
     let (epochs, producers) = (bucket.manifest.epochs().clone(), last.producers(NOW_MS));
-    replica.log.reset_to_remote_end(ResetState { start: 0, end, epochs, producers }).unwrap();
+    replica.truncate(Truncation::ResetToRemoteEnd(ResetState { start: 0, end, epochs, producers }));
     fill(&mut replica, 1);
     assert_eq!(replica.log.last_stable_offset(), end + 1);
     // The producer's next batch starts a new transaction or continues the old one.
@@ -446,7 +448,7 @@ fn replica_resets_to_the_remote_end_offset() {
     replica.append(&LogFixture::batch(&["of another life"], NOW_MS));
     replica.dir.write_checkpoints(&[replica.log.checkpoint_before_start_at(5)]).unwrap();
     let (epochs, producers) = (bucket.manifest.epochs().clone(), last.producers(NOW_MS));
-    replica.log.reset_to_remote_end(ResetState { start: 5, end, epochs, producers }).unwrap();
+    replica.truncate(Truncation::ResetToRemoteEnd(ResetState { start: 5, end, epochs, producers }));
     replica.tier = Some(bucket.tier());
     let state = *replica.log.state();
     assert_eq!((state.start(), state.high_watermark(), state.end()), (5, end, end));
@@ -493,7 +495,7 @@ fn follower_keeps_leader_epochs_after_local_deletion() {
     leader.flush();
     bucket.upload_all(&mut leader, 1000);
     follower.tier = leader.tier;
-    follower.log.set_remote_state(follower.tier.as_ref());
+    follower.log.tiering_mut().set_remote_state(follower.tier.as_ref());
     assert!(follower.log.apply_retention(later()).is_none(), "the segment must be rolled first");
     follower.flush();
     follower.log.apply_retention(later()).expect("the segment was uploaded").run().unwrap();
@@ -527,21 +529,21 @@ fn range_lost_in_quorum_recovery_is_missing_rather_than_expired() {
     for has_stale_tier in [true, false] {
         let (mut fixture, mut bucket) =
             (filled_with_epochs(tiered_config(), 100), MemoryBucket::default());
-        let first = fixture.log.copy_job(now()).unwrap();
+        let first = fixture.copy_job(now()).unwrap();
         bucket.upload(&fixture, first, 1000).unwrap();
         let stale_tier = has_stale_tier.then(|| bucket.tier());
-        fixture.log.set_remote_state(Some(&bucket.tier()));
+        fixture.log.tiering_mut().set_remote_state(Some(&bucket.tier()));
         bucket.upload_all(&mut fixture, 1000);
-        assert_eq!(fixture.log.missing_range(), None);
+        assert_eq!(fixture.log.uploads().missing_range(), None);
         fixture.log.apply_retention(later()).unwrap().run().unwrap();
         fixture.checkpoint();
         fixture.tier = stale_tier;
         let missing = stale_tier.map_or(0, |stale_tier| stale_tier.end)..fixture.log.local_start();
-        fixture.log.set_remote_state(stale_tier.as_ref());
-        assert_eq!(fixture.log.missing_range().as_ref(), Some(&missing));
+        fixture.log.tiering_mut().set_remote_state(stale_tier.as_ref());
+        assert_eq!(fixture.log.uploads().missing_range().as_ref(), Some(&missing));
         let (fixture, _) = fixture.kill().unwrap();
         assert_eq!(fixture.log.state().start(), 0);
-        assert_eq!(fixture.log.missing_range(), Some(missing));
+        assert_eq!(fixture.log.uploads().missing_range(), Some(missing));
     }
 }
 
@@ -554,7 +556,7 @@ fn truncation_below_the_local_start_continues_after_remote_data() {
     fixture.log.apply_retention(later()).unwrap().run().unwrap();
     let to = fixture.log.local_start() - 4;
     fixture.dir.write_checkpoints(&[fixture.log.checkpoint_before_truncation(to)]).unwrap();
-    assert_eq!(fixture.log.truncate_to(to).unwrap(), to);
+    assert_eq!(fixture.truncate(Truncation::To(to)), to);
     let (mut fixture, _) = fixture.kill().unwrap();
     assert_eq!((fixture.log.state().start(), fixture.log.state().end()), (0, to));
     let remaining = usize::try_from(to).unwrap();
@@ -575,6 +577,10 @@ fn deleted_records_stay_deleted_when_the_log_starts_remotely() {
     assert!(matches!(fixture.read(6, 100), Err(ReadError::OutOfRange { start: 7, .. })));
     // The quorum does not have the new log start offset yet.
     let (end, epochs) = (bucket.manifest.end().unwrap(), bucket.manifest.epochs().clone());
-    fixture.log.reset_to_remote_end(ResetState { end, epochs, ..ResetState::default() }).unwrap();
+    fixture.truncate(Truncation::ResetToRemoteEnd(ResetState {
+        end,
+        epochs,
+        ..ResetState::default()
+    }));
     assert_eq!((fixture.log.state().start(), fixture.log.state().end()), (7, end));
 }

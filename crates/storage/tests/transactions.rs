@@ -4,6 +4,7 @@
 
 use engine::LeaderEpoch;
 use engine::log::admit::Origin;
+use storage::Truncation;
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 
 use crate::harness::{LogFixture, NOW_MS, now, small_config};
@@ -23,7 +24,11 @@ fn append(fixture: &mut LogFixture, count: usize, kind: ControlType) {
 }
 
 fn aborted_count(fixture: &LogFixture) -> usize {
-    fixture.log.search_aborted(0, i64::MAX).map_or(0, |search| search.run().unwrap().len())
+    fixture
+        .log
+        .segments()
+        .search_aborted(0, i64::MAX)
+        .map_or(0, |search| search.run().unwrap().len())
 }
 
 #[test]
@@ -46,7 +51,7 @@ fn truncation_keeps_earlier_aborts_and_drops_later_ones_across_a_kill() {
             fixture.flush();
         }
         fixture.dir.write_checkpoints(&[fixture.log.checkpoint_before_truncation(60)]).unwrap();
-        fixture.log.truncate_to(60).unwrap();
+        fixture.truncate(Truncation::To(60));
         append(&mut fixture, 10, ControlType::Commit);
         assert_eq!(aborted_count(&fixture.kill().unwrap().0), 30);
     }
@@ -71,7 +76,7 @@ fn a_search_lists_only_the_aborts_of_the_returned_records() {
     fixture.flush();
     for from in (0..76).step_by(2) {
         let transactions =
-            fixture.log.search_aborted(from, 80).unwrap().up_to(from + 4).run().unwrap();
+            fixture.log.segments().search_aborted(from, 80).unwrap().up_to(from + 4).run().unwrap();
         assert!(
             transactions.iter().map(|it| it.first_offset).eq([from, from + 2]),
             "{transactions:?}"
@@ -87,7 +92,8 @@ fn a_changed_or_missing_index_fails_reads_and_is_rebuilt() {
         let mut fixture = LogFixture::new(small_config());
         append(&mut fixture, 40, ControlType::Abort);
         fixture.flush();
-        let search = |fixture: &LogFixture| fixture.log.search_aborted(0, 80).unwrap().run();
+        let search =
+            |fixture: &LogFixture| fixture.log.segments().search_aborted(0, 80).unwrap().run();
         let expected = search(&fixture).unwrap();
         let path = fixture.partition_dir().join(format!("{:020}.{extension}", 0));
         let mut bytes = fixture.disk.read(&path).unwrap();

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use crate::harness::{LogFixture, NOW_MS, filled_log, last_segment, now, small_config};
 use engine::LeaderEpoch;
 use engine::log::LogConfig;
+use storage::Truncation;
 use world::simulated::{Simulation, SimulationOptions};
 
 #[test]
@@ -16,7 +17,7 @@ fn truncation_rounds_down_to_a_batch_and_reverts_epochs_and_producers() {
     fixture.epoch = 1;
     fixture.append(&LogFixture::batch(&["x"], NOW_MS));
     assert_eq!(fixture.log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 80)));
-    assert_eq!(fixture.log.truncate_to(31).unwrap(), 30);
+    assert_eq!(fixture.truncate(Truncation::To(31)), 30);
     fixture.checkpoint();
     assert_eq!(fixture.log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 30)));
     assert_eq!(fixture.log.producers().get(4).unwrap().last_sequence(), 29);
@@ -31,7 +32,7 @@ fn truncation_rounds_down_to_a_batch_and_reverts_epochs_and_producers() {
     let (mut fixture, report) = fixture.kill().unwrap();
     assert_eq!((report.truncated, report.rebuilt_indexes), (None, vec![]));
     assert_eq!(fixture.records(0), expected);
-    fixture.log.truncate_fully_and_start_at(500).unwrap();
+    fixture.truncate(Truncation::StartAt(500));
     fixture.checkpoint();
     let (mut fixture, _) = fixture.kill().unwrap();
     assert_eq!((fixture.log.state().start(), fixture.log.state().end()), (500, 500));
@@ -50,7 +51,7 @@ fn log_is_intact_after_a_kill_before_or_after_truncation() {
             fixture.flush();
             fixture.dir.write_checkpoints(&[fixture.log.checkpoint_before_truncation(to)]).unwrap();
             if truncates {
-                fixture.log.truncate_to(to).unwrap();
+                fixture.truncate(Truncation::To(to));
                 fixture.append(&LogFixture::batch(&["x", "y", "z"], NOW_MS));
             }
             let expected = fixture.records(fixture.log.state().start());
@@ -64,7 +65,7 @@ fn log_is_intact_after_a_kill_before_or_after_truncation() {
 
 #[test]
 fn log_is_intact_after_a_kill_during_truncation() {
-    let count = filled_log(small_config(), 120).log.segment_count();
+    let count = filled_log(small_config(), 120).log.segments().len();
     assert!(count > 3);
     for removed in 0..count {
         let mut fixture = filled_log(small_config(), 120);
@@ -75,7 +76,7 @@ fn log_is_intact_after_a_kill_during_truncation() {
         }
         let (fixture, report) = fixture.kill().unwrap();
         assert_eq!(report.truncated, None, "{removed}");
-        assert_eq!(fixture.log.segment_count(), count - removed);
+        assert_eq!(fixture.log.segments().len(), count - removed);
     }
 }
 
@@ -91,7 +92,7 @@ fn kill_around_a_full_truncation_leaves_the_old_or_the_new_log() {
                 .write_checkpoints(&[fixture.log.checkpoint_before_start_at(new_start)])
                 .unwrap();
             if steps > 0 {
-                fixture.log.truncate_fully_and_start_at(new_start).unwrap();
+                fixture.truncate(Truncation::StartAt(new_start));
             }
             if steps > 1 {
                 fixture.checkpoint();
@@ -117,7 +118,7 @@ fn truncated_epoch_does_not_reappear_among_replicated_epochs() {
     let leader_batches = |epoch: i32, from: i64, count: i64| {
         let mut leader = LogFixture::new(small_config());
         leader.epoch = epoch;
-        leader.log.truncate_fully_and_start_at(from).unwrap();
+        leader.truncate(Truncation::StartAt(from));
         for _ in 0..count {
             leader.append(&LogFixture::batch(&["copied"], NOW_MS));
         }
@@ -127,10 +128,10 @@ fn truncated_epoch_does_not_reappear_among_replicated_epochs() {
     fixture.log.admit_replica(&leader_batches(5, 0, 10), now()).unwrap();
     fixture.log.write(now()).unwrap();
     fixture.epoch = 6;
-    fixture.log.assign_epoch(LeaderEpoch(6), 10);
+    fixture.log.epoch_cache_mut().assign(LeaderEpoch(6), 10);
     fixture.append(&LogFixture::batch(&["mine"], NOW_MS));
     fixture.flush();
-    fixture.log.truncate_to(10).unwrap();
+    fixture.truncate(Truncation::To(10));
     fixture.checkpoint();
     fixture.log.admit_replica(&leader_batches(5, 10, 3), now()).unwrap();
     fixture.log.admit_replica(&leader_batches(7, 13, 2), now()).unwrap();
@@ -149,7 +150,7 @@ fn queued_batches_can_be_discarded() {
     let queued = LogFixture::batch(&["b"], NOW_MS).producer(4, 0, 1);
     fixture.admit(&queued).unwrap();
     fixture.log.discard_queued();
-    assert_eq!(fixture.log.truncate_to(1).unwrap(), 1);
+    assert_eq!(fixture.truncate(Truncation::To(1)), 1);
     fixture.log.write(now()).unwrap();
     assert_eq!(fixture.records(0).len(), 1);
     let retry = fixture.append(&queued);
@@ -168,7 +169,7 @@ fn truncation_near_the_end_reads_little_of_a_large_segment() {
     }
     for to in [3990, 3900] {
         let before = simulation.trace().events();
-        assert_eq!(fixture.log.truncate_to(to).unwrap(), to);
+        assert_eq!(fixture.truncate(Truncation::To(to)), to);
         // Each disk read is one trace event and covers several batches.
         let events = simulation.trace().events() - before;
         assert!(events < 100, "{events}");
@@ -207,9 +208,9 @@ fn truncation_of_committed_records_keeps_the_originals_as_a_stray() {
         let lengths = || files.iter().map(|it| it.len().unwrap()).collect::<Vec<_>>();
         let (before, records) = (lengths(), fixture.records(0));
 
-        let stray_dir = fixture.dir.stray_for_truncation(fixture.log.partition(), 7);
+        let stray_dir = fixture.dir.stray_for_truncation(fixture.log.dir().partition(), 7);
         fixture.dir.write_checkpoints(&[fixture.log.checkpoint_before_truncation(to)]).unwrap();
-        let job = fixture.log.truncate_job(storage::Truncation::To(to));
+        let job = fixture.log.truncate_job(Truncation::To(to));
         fixture.log.complete_truncation(job.with_stray_dir(stray_dir.clone(), to).run()).unwrap();
 
         assert_eq!(lengths(), before, "a socket may still refer to these files");
@@ -242,8 +243,8 @@ fn truncate_on_a_small_disk(to: i64) {
     let records = fixture.records(0);
     let space = fixture.disk.space(&fixture.root).unwrap();
     simulation.disk(host).set_capacity(space.total - space.available + 300_000);
-    let stray_dir = fixture.dir.stray_for_truncation(fixture.log.partition(), 7);
-    let job = fixture.log.truncate_job(storage::Truncation::To(to));
+    let stray_dir = fixture.dir.stray_for_truncation(fixture.log.dir().partition(), 7);
+    let job = fixture.log.truncate_job(Truncation::To(to));
     fixture.log.complete_truncation(job.with_stray_dir(stray_dir.clone(), to).run()).unwrap();
 
     let (stay, removed) = records.split_at(usize::try_from(to).unwrap());

@@ -20,11 +20,11 @@ fn batches_queued_during_a_job_follow_it_across_segments() {
         assert!(queue(&mut fixture, next));
         job.run();
         fixture.flush();
-        assert_eq!(fixture.log.flushed_offset(), next - 1);
+        assert_eq!(fixture.log.flush_progress().flushed_offset(), next - 1);
         assert_eq!(fixture.log.write(now()).unwrap().end, next);
     }
     let (mut fixture, _) = fixture.kill().unwrap();
-    assert!(fixture.log.segment_count() > 1);
+    assert!(fixture.log.segments().len() > 1);
     assert_eq!(fixture.records(0).len(), 99);
     assert!(!queue(&mut fixture, 98) && queue(&mut fixture, 99));
 }
@@ -63,7 +63,7 @@ fn a_job_rolls_a_log_with_or_without_queued_batches() {
     for queues_first in [true, false] {
         let mut fixture = filled_log(small_config(), 1);
         let end = fixture.log.state().end();
-        fixture.log.request_roll();
+        fixture.log.segments_mut().request_roll();
         assert!(!queues_first || queue(&mut fixture, end));
         fixture.log.write_job(usize::MAX, now()).unwrap().run();
         assert!(queues_first || queue(&mut fixture, end));
@@ -84,7 +84,7 @@ fn a_log_starts_no_other_work_during_a_truncation_job() {
     }
     fixture.log.write(now()).unwrap();
     let outcome = fixture.log.truncate_job(Truncation::To(7)).run();
-    fixture.log.request_roll();
+    fixture.log.segments_mut().request_roll();
     assert!(fixture.log.flush_job().is_none() && fixture.log.write_job(0, now()).is_none());
     fixture.log.complete_truncation(outcome).unwrap();
     assert!(!queue(&mut fixture, 6) && queue(&mut fixture, 7));

@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use engine::log::LogConfig;
-use storage::{FileRange, ReadRequest, ReadSource};
+use storage::{FileRange, ReadRequest, ReadSource, Truncation};
 use tokio::io::AsyncReadExt;
 use world::Stream;
 use world::simulated::{DiskControl, Simulation, SimulationOptions};
@@ -40,7 +40,7 @@ fn run(test: impl AsyncFnOnce(TestContext)) {
 
 /// Three of these batches make a span.
 fn fill(fixture: &mut LogFixture, letter: &str) {
-    fixture.log.set_tail_cap(0);
+    fixture.log.tail_mut().set_cap(0);
     for _ in 0..BATCHES {
         fixture.append(&LogFixture::batch(&[&letter.repeat(50_000)], NOW_MS));
     }
@@ -227,7 +227,7 @@ fn truncation_ends_a_zero_copy_send() {
     run(async |mut ctx| {
         let mut range = full_range(&mut ctx.fixture).unwrap();
         ctx.send_part(&mut range).await.unwrap();
-        ctx.fixture.log.truncate_to(4).unwrap();
+        ctx.fixture.truncate(Truncation::To(4));
         fill(&mut ctx.fixture, "b");
         assert!(ctx.send(range).await.is_err());
     });

@@ -137,7 +137,7 @@ impl FlushJob {
     }
 
     /// Syncs only the segments and their directories, which needs no free space. Recovery can rebuild the rest. Pass the
-    /// result to [`crate::PartitionLog::complete_record_sync`]; the job still has to run.
+    /// result to [`crate::partition_log::FlushProgress::complete_record_sync`]; the job still has to run.
     ///
     /// # Errors
     /// As for [`Self::run`].

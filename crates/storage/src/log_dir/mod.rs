@@ -19,7 +19,7 @@ pub use self::strays::{RemovedStray, StrayCleanup};
 use crate::checkpoint::{self, Checkpoints, Offsets};
 use crate::error::{OpenError, ReadError};
 use crate::journal::{Journal, ReplayReport};
-use crate::partition_log::{LoadedLog, PartitionLog};
+use crate::partition_log::{LoadedLog, PartitionLog, SharedResources};
 use crate::partition_metadata::{PartitionMetadataFile, is_same_topic};
 use crate::producer_budget::{ProducerBudget, ProducerShare};
 use crate::recover::{self, LoadParams};
@@ -48,12 +48,8 @@ pub struct LogDir {
 
 struct Inner {
     disk: Arc<dyn Disk>,
-    journal: Arc<Journal>,
+    shared: Arc<SharedResources>,
     replay: ReplayReport,
-    buffers: Arc<BufferPool>,
-    direct_writes: Arc<DirectWrites>,
-    metadata_file: Arc<PartitionMetadataFile>,
-    file_budget: Arc<FileBudget>,
     producer_budget: Arc<ProducerBudget>,
     root: PathBuf,
     was_clean: bool,
@@ -197,13 +193,15 @@ impl LogDir {
         }
         let inner = Inner {
             root: root.to_owned(),
-            direct_writes: DirectWrites::new(&*disk, root),
+            shared: Arc::new(SharedResources {
+                journal,
+                buffers: BufferPool::new(BUFFER_BYTES, BUFFERS_IDLE_MAX),
+                direct_writes: DirectWrites::new(&*disk, root),
+                metadata_file: PartitionMetadataFile::default(),
+                file_budget: Arc::new(FileBudget(READ_FILES_MAX.into())),
+            }),
             disk,
-            journal,
             replay,
-            buffers: BufferPool::new(BUFFER_BYTES, BUFFERS_IDLE_MAX),
-            metadata_file: Arc::default(),
-            file_budget: Arc::new(FileBudget(READ_FILES_MAX.into())),
             producer_budget: Arc::default(),
             was_clean,
             is_same_boot,
@@ -236,7 +234,7 @@ impl LogDir {
 
     /// Returns the journal that the logs share.
     pub fn journal(&self) -> &Arc<Journal> {
-        &self.inner.journal
+        &self.inner.shared.journal
     }
 
     /// Returns what the journal held when the directory was opened.
@@ -250,7 +248,7 @@ impl LogDir {
     /// # Errors
     /// Fails if the journal cannot be written.
     pub fn discard_journaled(&self, partition: &TopicPartition) -> io::Result<()> {
-        self.inner.journal.discard(&self.inner.root.join(partition.to_string()))
+        self.inner.shared.journal.discard(&self.inner.root.join(partition.to_string()))
     }
 
     /// Whether the previous process shut down cleanly.
@@ -274,7 +272,7 @@ impl LogDir {
 
     /// Lowers the number of files that stay open for readers. Call it before the first read.
     pub fn limit_read_files(&self, count: usize) {
-        self.inner.file_budget.0.fetch_min(count, Ordering::Relaxed);
+        self.inner.shared.file_budget.0.fetch_min(count, Ordering::Relaxed);
     }
 
     /// Returns the partitions discovered when the directory was opened, sorted.
@@ -372,13 +370,13 @@ impl LogDir {
             if inner.was_clean {
                 tracing::warn!(path = %path.display(), "rewriting a missing or corrupt topic id");
             }
-            let result = inner.metadata_file.restore(&*inner.disk, &loaded.dir, topic_id);
+            let result = inner.shared.metadata_file.restore(&*inner.disk, &loaded.dir, topic_id);
             result.map_err(|source| OpenError::Io { path, source })?;
         }
         let mut log = self.build_log(loaded);
-        log.set_remote_state(tier.as_ref());
+        log.tiering_mut().set_remote_state(tier.as_ref());
         log.load_unreplicated()
-            .map_err(|source| OpenError::Io { path: log.path().to_owned(), source })?;
+            .map_err(|source| OpenError::Io { path: log.dir().path().to_owned(), source })?;
         Ok((log, report))
     }
 
@@ -398,16 +396,8 @@ impl LogDir {
     }
 
     fn build_log(&self, loaded: LoadedLog) -> PartitionLog {
-        let Inner { journal, buffers, metadata_file, producer_budget, .. } = &*self.inner;
-        let share = ProducerShare::new(producer_budget.clone());
-        PartitionLog::new(
-            Arc::clone(journal),
-            (buffers.clone(), Arc::clone(&self.inner.direct_writes)),
-            metadata_file.clone(),
-            Arc::clone(&self.inner.file_budget),
-            share,
-            loaded,
-        )
+        let share = ProducerShare::new(Arc::clone(&self.inner.producer_budget));
+        PartitionLog::new(Arc::clone(&self.inner.shared), share, loaded)
     }
 
     /// Opens a remote segment for reading. `indexes` are the last [`RemoteSegment::index_bytes`]
@@ -421,14 +411,14 @@ impl LogDir {
         indexes: &[u8],
         epochs: &Epochs,
     ) -> Result<RemoteSegmentReader, ReadError> {
-        RemoteSegmentReader::new(*segment, indexes, epochs, Arc::clone(&self.inner.buffers))
+        RemoteSegmentReader::new(*segment, indexes, epochs, Arc::clone(&self.inner.shared.buffers))
     }
 
     /// Frees the buffers that were unused since the last call. Cheap; call it every few
     /// seconds.
     pub fn release_idle_buffers(&self) {
-        self.inner.buffers.release_idle();
-        self.inner.direct_writes.buffers.release_idle();
+        self.inner.shared.buffers.release_idle();
+        self.inner.shared.direct_writes.buffers.release_idle();
     }
 
     /// Writes the checkpoint files for all partitions at once, dropping any partition that is not
@@ -495,7 +485,7 @@ impl LogDir {
     /// # Errors
     /// Fails if a file cannot be written or synced.
     pub fn close(&self, checkpoints: &[Checkpoint]) -> io::Result<()> {
-        self.inner.journal.drain()?;
+        self.inner.shared.journal.drain()?;
         // Drop the writer, so that a delayed write of stale checkpoints cannot overwrite the final
         // ones.
         let mut writer = self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner);

@@ -61,7 +61,8 @@ impl PartitionLog {
             let count = i32::try_from(to - self.queued_end()).unwrap_or(i32::MAX);
             let gap = filter::gap_batch(self.queued_end(), count, epoch.0);
             let header = Header::parse(&gap).map_err(AdmitError::Corrupt)?;
-            self.enqueue(header, None, &gap, || Bytes::copy_from_slice(&gap), now);
+            let to_owned = || Bytes::copy_from_slice(&gap);
+            self.queue.push((header, None), &gap, to_owned, &mut self.producers, now);
         }
         Ok(())
     }
@@ -71,6 +72,7 @@ impl PartitionLog {
         let mut bytes = BytesMut::from(source.bytes());
         batch::set_offset_and_epoch(&mut bytes, header.base_offset, header.leader_epoch);
         let bytes = bytes.freeze();
-        self.enqueue(header, end_marker(source), &bytes, || bytes.clone(), now);
+        let marker = end_marker(source);
+        self.queue.push((header, marker), &bytes, || bytes.clone(), &mut self.producers, now);
     }
 }

@@ -1,154 +1,95 @@
 //! A partition's log, owned by a single writer. [`crate::LogDir::load`] opens one.
 //!
+//! Its state is divided among parts, each with its own invariant:
+//!
+//! | Part | Holds |
+//! | --- | --- |
+//! | [`SegmentList`] | The segments, and the [`PartitionDir`] with their files |
+//! | [`WriteQueue`] | The batches that wait to be written, and the running write job |
+//! | [`WritePolicy`] | Whether writes use the journal and the page cache |
+//! | [`FlushProgress`] | What is durable, and the running flush or truncation |
+//! | [`ProducerState`] | The producers, their memory budget and their snapshots |
+//! | [`EpochCache`] | The leader epochs and the state of their checkpoint |
+//! | [`TailCache`] | The newest batches |
+//! | [`Compaction`] | The cleaned offset and the running pass |
+//! | [`Tiering`] | What is known about the remote data |
+//!
+//! The log's own methods are the operations that involve several parts:
+//!
 //! | Topic | Module |
 //! | --- | --- |
-//! | Validating, queueing and writing batches | `append` |
-//! | Writes on another thread | `pooled_write` |
-//! | Whether writes bypass the page cache | `write_mode` |
+//! | Validating and queueing batches | `admit`, `mirrored` |
+//! | Writing them, inline or on another thread | `write`, `pooled_write` |
 //! | Reads, from memory or as a job | `read` |
-//! | Appends through the journal | `journaled` |
-//! | Flushing and closing | `flush` |
-//! | Truncation of a diverged follower | `truncate`, `truncate_job` |
+//! | Flushing and closing | `flush`, `unreplicated` |
+//! | Truncation, and resetting to the remote end offset | `truncate` |
 //! | Compaction | `compact` |
 //! | Retention, DeleteRecords and partition deletion | `remove` |
-//! | Uploads, and resetting to the remote end offset | `tier` |
+//! | Planning uploads | `uploads` |
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
-use engine::log::durable::DurableOffsets;
 use engine::log::{Epochs, LogConfig, LogState, Producers};
-use engine::{LeaderEpoch, Now, Offset, TopicId, TopicPartition};
-use world::Disk;
-use world::buffers::BufferPool;
+use engine::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
 use crate::job::FileRead;
-use crate::journal::{APPEND_BYTES_MAX, Journal};
 use crate::log_dir::Checkpoint;
-use crate::partition_metadata::PartitionMetadataFile;
 use crate::producer_budget::ProducerShare;
 use crate::segment::Segment;
-use crate::segment::cache::FileBudget;
-use crate::segment::direct::DirectWrites;
-use crate::swaps::SwapCounter;
-use crate::tail_cache::TailCache;
 
-mod append;
+mod admit;
 mod compact;
 mod flush;
-mod journaled;
 mod mirrored;
+mod parts;
 mod pooled_write;
 mod read;
-mod reclaim;
 mod remove;
-mod set_aside;
-mod tier;
+mod segments;
 mod truncate;
-mod truncate_job;
 pub(crate) mod unreplicated;
-mod write_mode;
+mod uploads;
+mod write;
 
-use append::QueuedBatch;
-pub use append::detach_from_request;
-pub use tier::ResetState;
-pub use truncate_job::{TruncateJob, TruncateOutcome, Truncation};
+pub use parts::compaction::Compaction;
+pub use parts::dir::PartitionDir;
+pub(crate) use parts::dir::SharedResources;
+pub use parts::epoch_cache::EpochCache;
+pub use parts::flush_progress::FlushProgress;
+pub use parts::producer_state::ProducerState;
+pub use parts::queue::{WriteQueue, detach_from_request};
+pub use parts::tiering::Tiering;
+pub use parts::write_policy::WritePolicy;
+pub use segments::SegmentList;
+pub use truncate::{ResetState, TruncateJob, TruncateOutcome, Truncation};
+pub use uploads::Uploads;
+
+pub use crate::tail_cache::TailCache;
 
 /// The default capacity of a log's tail cache, in bytes.
 pub const TAIL_CAP_DEFAULT: usize = 1 << 20;
 
 /// A partition's log. It is `Send` but not shared: only its owner calls it.
+///
+/// The owner calls a part directly for whatever changes no other part.
 pub struct PartitionLog {
-    disk: Arc<dyn Disk>,
-    journal: Arc<Journal>,
-    /// See [`Self::set_journal_limit`].
-    journal_bytes_max: usize,
-    buffers: Arc<BufferPool>,
-    metadata_file: Arc<PartitionMetadataFile>,
-    file_budget: Arc<FileBudget>,
-    direct_writes: Arc<DirectWrites>,
-    traffic: write_mode::Traffic,
-    dir: PathBuf,
-    partition: TopicPartition,
-    topic_id: TopicId,
     config: Arc<LogConfig>,
     state: LogState,
-    epochs: Epochs,
-    producers: Producers,
-    /// This log's share of the memory budget for producer state.
-    producer_share: ProducerShare,
-    /// The segments in offset order; the last one is active. Empty until the first append.
-    segments: VecDeque<Segment>,
+    segments: SegmentList,
+    queue: WriteQueue,
+    write_policy: WritePolicy,
+    flush_progress: FlushProgress,
+    producers: ProducerState,
+    epochs: EpochCache,
     tail: TailCache,
-    queue: Vec<QueuedBatch>,
-    /// The concatenated bytes of the small batches in the queue.
-    small_batches: Vec<u8>,
-    /// The first batches of the queue, while a job writes them.
-    pooled_write: Option<Box<pooled_write::PooledWrite>>,
-    /// The base offset of a segment that the next write job seals.
-    roll_requested: Option<Offset>,
-    is_truncating: bool,
-    /// See [`Self::set_has_readers`].
-    has_readers: bool,
-    /// See [`Self::set_catching_up`].
-    is_catching_up: bool,
-    flush_state: FlushState,
-    /// The offset below which the segments are synced.
-    recovery_point: Offset,
-    durable: DurableOffsets,
-    failure: Option<String>,
-    /// The wall-clock time of the last append, or of loading the log.
-    last_append_ms: i64,
-    /// The offset below which the log is compacted to one record per key. `None` if the log cannot
-    /// have offset gaps, because it was never compacted or replicated from a compacted log.
-    cleaned_offset: Option<Offset>,
-    /// The cancellation flag of the running compaction pass, if there is one.
-    compaction_cancelled: Option<Arc<AtomicBool>>,
-    /// Whether retention has segments to delete and is waiting for a compaction pass to end.
-    is_retention_pending: bool,
-    /// The end and the latest timestamp of the segments that were deleted from this disk.
-    deleted_range: Option<engine::log::retain::RemoteRange>,
-    /// Offsets below this one are uploaded regardless of the topic's upload lag.
-    urgent_upload_end: Offset,
-    /// The offset below which local retention may delete uploaded segments.
-    confirmed_end: Offset,
+    compaction: Compaction,
+    tiering: Tiering,
     /// See [`Self::mark_unreplicated`].
     unreplicated_end: Offset,
-    swaps: SwapCounter,
-    /// The offset below which the log is in remote storage.
-    remote_end: Offset,
-    /// The offset up to which remote storage is compacted
-    /// ([`engine::tier::ManifestPointer::cleaned_offset`]).
-    remote_cleaned_offset: Offset,
-    tombstone_bound: tier::TombstoneBound,
-    /// See [`Self::compact_before_copy`].
-    compact_before_copy_to: Option<Offset>,
-}
-
-/// The state of flushing, and the next flush's work apart from syncing segments.
-#[derive(Clone, Default)]
-struct FlushState {
-    /// Whether the directory is new, so that its parent must be synced.
-    parent_dirty: bool,
-    /// Whether files were created, renamed or removed in the directory.
-    dir_dirty: bool,
-    /// Whether the leader epoch checkpoint is stale or missing.
-    epochs_dirty: bool,
-    /// Whether a leader epoch checkpoint exists. If so, it must be kept up to date.
-    has_epochs_file: bool,
-    /// The offset and content of each producer snapshot that was taken but not written yet.
-    pending_snapshots: Vec<(Offset, Vec<u8>)>,
-    /// Whether a flush job is running.
-    in_flight: bool,
-    /// The offset of the first producer snapshot that the running job writes.
-    snapshot_in_flight: Option<Offset>,
-    /// The log end offset when the last producer snapshot was taken.
-    last_snapshot_offset: Offset,
-    /// The number of bytes appended since the last producer snapshot.
-    bytes_since_snapshot: u64,
+    failure: Option<String>,
 }
 
 /// The recovered state of a log; the input of [`PartitionLog::new`].
@@ -240,83 +181,38 @@ pub enum TimestampQuery {
 
 impl PartitionLog {
     pub(crate) fn new(
-        journal: Arc<Journal>,
-        (buffers, direct_writes): (Arc<BufferPool>, Arc<DirectWrites>),
-        metadata_file: Arc<PartitionMetadataFile>,
-        file_budget: Arc<FileBudget>,
-        mut producer_share: ProducerShare,
+        shared: Arc<SharedResources>,
+        producer_share: ProducerShare,
         mut loaded: LoadedLog,
     ) -> Self {
         // Expire producers first, so that expired ones do not displace live ones from the budget.
         loaded.producers.expire(loaded.config.producer_id_expiration_ms, loaded.now_ms);
-        producer_share.enforce_limit(&mut loaded.producers);
+        let dir = PartitionDir::new(shared, loaded.dir, loaded.partition, loaded.topic_id);
         Self {
-            disk: journal.disk(),
-            journal,
-            journal_bytes_max: APPEND_BYTES_MAX,
-            durable: DurableOffsets::new(loaded.recovery_point, loaded.state.end()),
-            buffers,
-            metadata_file,
-            file_budget,
-            direct_writes,
-            traffic: write_mode::Traffic::default(),
-            pooled_write: None,
-            roll_requested: None,
-            is_truncating: false,
-            has_readers: true,
-            is_catching_up: false,
-            dir: loaded.dir,
-            partition: loaded.partition,
-            topic_id: loaded.topic_id,
             config: loaded.config,
             state: loaded.state,
-            epochs: loaded.epochs,
-            producers: loaded.producers,
-            producer_share,
-            segments: loaded.segments,
+            segments: SegmentList::new(dir, loaded.segments, loaded.dir_dirty),
+            queue: WriteQueue::new(loaded.now_ms),
+            write_policy: WritePolicy::new(),
+            flush_progress: FlushProgress::new(loaded.recovery_point, loaded.state.end()),
+            producers: ProducerState::new(
+                loaded.producers,
+                producer_share,
+                loaded.last_snapshot_offset,
+                loaded.missing_snapshots,
+            ),
+            epochs: EpochCache::new(loaded.epochs, loaded.has_epochs_file, loaded.epochs_changed),
             tail: TailCache::new(TAIL_CAP_DEFAULT),
-            queue: Vec::new(),
-            small_batches: Vec::new(),
-            flush_state: FlushState {
-                epochs_dirty: loaded.epochs_changed,
-                has_epochs_file: loaded.has_epochs_file,
-                parent_dirty: loaded.dir_dirty,
-                dir_dirty: loaded.dir_dirty,
-                pending_snapshots: loaded.missing_snapshots,
-                last_snapshot_offset: loaded.last_snapshot_offset,
-                ..FlushState::default()
-            },
-            recovery_point: loaded.recovery_point,
-            failure: None,
-            last_append_ms: loaded.now_ms,
-            cleaned_offset: loaded.cleaned_offset,
-            remote_end: 0,
-            remote_cleaned_offset: 0,
-            compact_before_copy_to: None,
-            tombstone_bound: tier::TombstoneBound::default(),
-            compaction_cancelled: None,
-            is_retention_pending: false,
-            deleted_range: None,
-            urgent_upload_end: 0,
-            confirmed_end: Offset::MAX,
+            compaction: Compaction::new(loaded.cleaned_offset),
+            tiering: Tiering::new(),
             unreplicated_end: 0,
-            swaps: SwapCounter::default(),
+            failure: None,
         }
     }
 
-    /// Returns the log's partition.
-    pub fn partition(&self) -> &TopicPartition {
-        &self.partition
-    }
-
-    /// Returns the topic ID.
-    pub fn topic_id(&self) -> TopicId {
-        self.topic_id
-    }
-
-    /// Returns the log's directory, which the first append creates.
-    pub fn path(&self) -> &Path {
-        &self.dir
+    /// Returns the log's directory, partition and topic ID.
+    pub fn dir(&self) -> &PartitionDir {
+        self.segments.dir()
     }
 
     /// Returns the current configuration.
@@ -324,60 +220,125 @@ impl PartitionLog {
         &self.config
     }
 
+    /// Returns the log start offset, the log end offset and the high watermark.
+    pub fn state(&self) -> &LogState {
+        &self.state
+    }
+
+    /// Returns the leader epochs.
+    pub fn epochs(&self) -> &Epochs {
+        self.epochs.get()
+    }
+
+    /// Returns the state of the idempotent producers.
+    pub fn producers(&self) -> &Producers {
+        self.producers.get()
+    }
+
+    /// Returns the local segments.
+    pub fn segments(&self) -> &SegmentList {
+        &self.segments
+    }
+
+    /// Returns the local segments, to close their files or to request a roll.
+    pub fn segments_mut(&mut self) -> &mut SegmentList {
+        &mut self.segments
+    }
+
+    /// Returns the batches that wait to be written.
+    pub fn queue(&self) -> &WriteQueue {
+        &self.queue
+    }
+
+    /// Returns the settings that decide how the log writes.
+    pub fn write_policy_mut(&mut self) -> &mut WritePolicy {
+        &mut self.write_policy
+    }
+
+    /// Returns how much of the log is durable.
+    pub fn flush_progress(&self) -> &FlushProgress {
+        &self.flush_progress
+    }
+
+    /// Returns how much of the log is durable, to record a sync.
+    pub fn flush_progress_mut(&mut self) -> &mut FlushProgress {
+        &mut self.flush_progress
+    }
+
+    /// Returns the producers with their snapshots.
+    pub fn producer_state(&self) -> &ProducerState {
+        &self.producers
+    }
+
+    /// Returns the producers, to record rejections or to expire them.
+    pub fn producer_state_mut(&mut self) -> &mut ProducerState {
+        &mut self.producers
+    }
+
+    /// Returns the leader epochs, to begin a new one.
+    pub fn epoch_cache_mut(&mut self) -> &mut EpochCache {
+        &mut self.epochs
+    }
+
+    /// Returns the tail cache.
+    pub fn tail(&self) -> &TailCache {
+        &self.tail
+    }
+
+    /// Returns the tail cache, to change its size.
+    pub fn tail_mut(&mut self) -> &mut TailCache {
+        &mut self.tail
+    }
+
+    /// Returns the state of compaction.
+    pub fn compaction(&self) -> &Compaction {
+        &self.compaction
+    }
+
+    /// Returns the state of compaction, to finish a pass.
+    pub fn compaction_mut(&mut self) -> &mut Compaction {
+        &mut self.compaction
+    }
+
+    /// Returns what is known about the remote data, to update it.
+    pub fn tiering_mut(&mut self) -> &mut Tiering {
+        &mut self.tiering
+    }
+
     /// Replaces the configuration. It takes effect with the next append or planned job.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         if config.compact {
-            self.allow_gaps();
+            self.compaction.allow_gaps(self.state.start());
         }
         if config.tiering.is_none() {
-            self.compact_before_copy_to = None;
+            self.tiering.require_no_compaction();
         }
         self.config = config;
     }
 
-    /// Whether the log may have offset gaps between batches. This stays true after compaction is
-    /// disabled.
-    fn has_gaps(&self) -> bool {
-        self.cleaned_offset.is_some()
-    }
-
-    fn allow_gaps(&mut self) {
-        self.cleaned_offset.get_or_insert(self.state.start());
-    }
-
-    /// Returns the log start offset, the log end offset and the high watermark.
-    pub fn state(&self) -> &LogState {
-        &self.state
+    /// Returns the first offset on local disk. Offsets between the log start offset and this one
+    /// are in remote storage.
+    pub fn local_start(&self) -> Offset {
+        self.segments.local_start(&self.state)
     }
 
     /// Returns the first offset of the oldest unstable transaction, or the high watermark if that
     /// is lower.
     pub fn last_stable_offset(&self) -> Offset {
         let high_watermark = self.state.high_watermark();
-        self.producers
+        self.producers()
             .first_unstable_offset()
             .map_or(high_watermark, |first| first.clamp(self.state.start(), high_watermark))
     }
 
-    /// Returns the offset below which all records survive a power loss.
-    pub fn flushed_offset(&self) -> Offset {
-        self.durable.offset()
-    }
-
-    /// Returns the total size of the local segments.
-    pub fn size_bytes(&self) -> u64 {
-        self.segments.iter().map(|segment| segment.size).sum()
-    }
-
     /// Whether a segment has the base offset `base`, including one that a write job is creating.
     pub fn has_segment_at(&self, base: Offset) -> bool {
-        self.segments.iter().any(|segment| segment.base == base)
-            || self.pooled_write.as_ref().is_some_and(|it| it.new_base == Some(base))
+        self.segments.bases().chain(self.queue.new_segment_base()).any(|it| it == base)
     }
 
-    /// Returns the number of local segments.
-    pub fn segment_count(&self) -> usize {
-        self.segments.len()
+    /// Returns the number of open files, which the owner uses to enforce its limit.
+    pub fn open_files(&self) -> usize {
+        self.segments.open_files() + usize::from(self.queue.has_write_job())
     }
 
     /// Returns the reason why the log is offline, if it is.
@@ -388,7 +349,7 @@ impl PartitionLog {
     /// Takes the log offline, so that all further appends fail.
     pub fn fail(&mut self, reason: &str) {
         if self.failure.is_none() {
-            tracing::error!(partition = %self.partition, why = reason, "log is offline");
+            tracing::error!(partition = %self.dir().partition(), why = reason, "log is offline");
             self.failure = Some(reason.to_owned());
         }
     }
@@ -403,92 +364,26 @@ impl PartitionLog {
         moved
     }
 
-    /// Returns the size of the tail cache.
-    pub fn tail_bytes(&self) -> usize {
-        self.tail.bytes()
-    }
-
-    /// Evicts the oldest batches from the tail cache until at most `max_bytes` remain, and returns
-    /// the number of bytes freed. Later appends refill the cache up to its capacity.
-    pub fn trim_tail(&mut self, max_bytes: usize) -> usize {
-        self.tail.trim(max_bytes)
-    }
-
-    /// Sets the capacity to which appends trim the tail cache. 0 disables the cache.
-    pub fn set_tail_cap(&mut self, cap: usize) {
-        self.tail.set_cap(cap);
-    }
-
-    /// Sets whether this replica serves reads. If not, it keeps no tail cache and evicts flushed
-    /// records from the page cache.
-    pub fn set_has_readers(&mut self, has_readers: bool) {
-        self.has_readers = has_readers;
-    }
-
-    /// Sets whether the next records were first written long ago. As in recovery, a new segment's age is then taken
-    /// from their timestamps.
-    pub fn set_catching_up(&mut self, is_catching_up: bool) {
-        self.is_catching_up = is_catching_up;
-    }
-
-    /// Closes the files of an idle log. They are reopened on demand.
-    pub fn release_files(&mut self) {
-        for segment in &mut self.segments {
-            // Keep a file with unflushed bytes open: the kernel reliably reports writeback errors
-            // only to descriptors that stay open.
-            if !segment.is_dirty() {
-                segment.file = None;
-            }
-        }
-    }
-
-    /// Returns the number of open files, which the owner uses to enforce its limit.
-    pub fn open_files(&self) -> usize {
-        self.segments.iter().filter(|segment| segment.file.is_some()).count()
-            + usize::from(self.pooled_write.is_some())
-    }
-
     /// Returns this log's current entries for the checkpoint files.
     pub fn checkpoint(&self) -> Checkpoint {
         Checkpoint {
-            partition: self.partition.clone(),
-            recovery_point: self.recovery_point,
+            partition: self.dir().partition().clone(),
+            recovery_point: self.flush_progress.recovery_point(),
             log_start: self.state.start(),
             high_watermark: self.state.high_watermark(),
-            cleaned_offset: self.cleaned_offset,
+            cleaned_offset: self.compaction.cleaned_offset(),
         }
-    }
-
-    /// Returns the leader epochs.
-    pub fn epochs(&self) -> &Epochs {
-        &self.epochs
-    }
-
-    /// Records the start offset of a new leader epoch, before its leader has written anything.
-    pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
-        self.flush_state.epochs_dirty |= self.epochs.assign(epoch, start);
     }
 
     /// Returns the leader epoch of the last record. A later epoch may have started without any
     /// records.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
-        self.epochs.epoch_of(self.state.end() - 1)
+        self.epochs().epoch_of(self.state.end() - 1)
     }
 
     /// Returns the largest epoch that is at most `epoch`, and its end offset, for
     /// OffsetForLeaderEpoch. `None` corresponds to (-1, -1).
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        self.epochs.end_offset_for(epoch, self.state.end())
-    }
-
-    /// Returns the state of the idempotent producers.
-    pub fn producers(&self) -> &Producers {
-        &self.producers
-    }
-
-    /// Removes the producers that have expired or that exceed the memory budget.
-    pub fn expire_producers(&mut self, now: Now) {
-        self.producers.expire(self.config.producer_id_expiration_ms, now.wall_ms);
-        self.producer_share.enforce_limit(&mut self.producers);
+        self.epochs().end_offset_for(epoch, self.state.end())
     }
 }

@@ -26,14 +26,15 @@ impl PartitionLog {
 
     /// Takes over the mark that the last stop has left. Performs blocking I/O.
     pub(crate) fn load_unreplicated(&mut self) -> io::Result<()> {
-        let path = self.dir.join(FILE);
-        if !self.disk.exists(&path) {
+        let disk = self.segments.dir().disk();
+        let path = self.dir().path().join(FILE);
+        if !disk.exists(&path) {
             return Ok(());
         }
-        let end = sealed::unseal(&self.disk.read(&path)?).and_then(|text| text.trim().parse().ok());
+        let end = sealed::unseal(&disk.read(&path)?).and_then(|text| text.trim().parse().ok());
         self.unreplicated_end = end.unwrap_or(Offset::MAX).min(self.state.end());
         if self.unreplicated_end().is_none() {
-            self.disk.remove_file(&path)?;
+            disk.remove_file(&path)?;
         }
         Ok(())
     }

@@ -72,7 +72,7 @@ impl MemoryBucket {
 
     /// Uploads and commits every segment that is due.
     pub fn upload_all(&mut self, fixture: &mut LogFixture, part_size: usize) {
-        while let Some(job) = fixture.log.copy_job(now()) {
+        while let Some(job) = fixture.copy_job(now()) {
             self.upload(fixture, job, part_size).unwrap();
             self.commit(fixture);
         }
@@ -142,7 +142,7 @@ impl MemoryBucket {
 
     fn commit(&self, fixture: &mut LogFixture) {
         fixture.tier = Some(self.tier());
-        fixture.log.set_remote_state(fixture.tier.as_ref());
+        fixture.log.tiering_mut().set_remote_state(fixture.tier.as_ref());
     }
 
     pub fn segment(&self, fixture: &LogFixture, offset: Offset) -> (RemoteSegmentReader, &[u8]) {

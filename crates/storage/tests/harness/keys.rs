@@ -57,7 +57,7 @@ pub fn run_steps(fixture: &mut LogFixture, mut job: CompactJob, steps: usize) {
         let Some(replacement) = job.step().unwrap() else { break };
         fixture.log.apply_compaction(replacement);
     }
-    fixture.log.finish_compaction(&job);
+    fixture.log.compaction_mut().finish(&job);
 }
 
 /// Adds each record's offset and key to `entries`, in upper case unless it is a tombstone. Returns

@@ -23,8 +23,8 @@ use engine::tier::ManifestPointer;
 use engine::{LeaderEpoch, Now, Offset, TopicPartition};
 use storage::journal::JournalLimits;
 use storage::{
-    AppendError, AppendInfo, FlushJob, LogDir, OpenError, PartitionLog, ReadError, ReadRequest,
-    ReadSource, RecoveryReport,
+    AppendError, AppendInfo, CopyJob, FlushJob, LogDir, OpenError, PartitionLog, ReadError,
+    ReadRequest, ReadSource, RecoveryReport, Truncation,
 };
 use wire::record::{BatchBuilder, Batches, Codec, Limits, NewRecord};
 use world::real::RealDisk;
@@ -107,6 +107,18 @@ impl LogFixture {
         info
     }
 
+    /// Plans the next upload, if one is due.
+    pub fn copy_job(&self, now: Now) -> Option<CopyJob> {
+        self.log.uploads().copy_jobs(now).next()
+    }
+
+    /// Runs a truncation to its end, and returns the new log end offset.
+    pub fn truncate(&mut self, truncation: Truncation) -> Offset {
+        let outcome = self.log.truncate_job(truncation).run();
+        self.log.complete_truncation(outcome).unwrap();
+        self.log.state().end()
+    }
+
     pub fn flush(&mut self) {
         if let Some(mut job) = self.log.flush_job() {
             let receipt = job.run().unwrap();
@@ -123,9 +135,9 @@ impl LogFixture {
     }
 
     pub fn sync_journal(&mut self) {
-        let point = self.log.begin_journal_sync();
+        let point = self.log.flush_progress_mut().begin_journal_sync();
         self.dir.journal().sync().unwrap();
-        self.log.complete_journal_sync(point);
+        self.log.flush_progress_mut().complete_journal_sync(point);
     }
 
     pub fn flush_batched(&mut self) {

@@ -9,7 +9,7 @@ use std::path::Path;
 use engine::Offset;
 use world::{Disk, File, OpenMode};
 
-use super::PartitionLog;
+use super::SegmentList;
 use super::truncate::part_before;
 use crate::repair::append_range;
 use crate::segment::name;
@@ -18,56 +18,60 @@ use crate::segment::scan::{Scan, ScanDepth};
 /// The room that a large copy leaves for the writes of other partitions.
 const HEADROOM_BYTES: u64 = 64 << 20;
 
-impl PartitionLog {
+impl SegmentList {
     /// Saves the batches that have offsets at or above `to` in the directory `aside`. The caller
     /// must truncate the log next. Performs blocking I/O.
-    pub(super) fn set_aside_from(&mut self, to: Offset, aside: &Path) -> io::Result<()> {
-        let disk = &*self.disk;
+    pub(crate) fn set_aside_from(
+        &mut self,
+        to: Offset,
+        aside: &Path,
+        index_interval: u32,
+    ) -> io::Result<()> {
+        let disk = &**self.dir.disk();
         disk.create_dir_all_synced(aside)?;
-        let topic = disk.read(&self.dir.join(name::PARTITION_METADATA))?;
+        let topic = disk.read(&self.dir.path().join(name::PARTITION_METADATA))?;
         disk.write_atomic(&aside.join(name::PARTITION_METADATA), &topic)?;
         self.swaps.begin_truncation();
-        let saved = self.save_segments(to, aside);
+        let saved = self.save_segments(to, aside, index_interval);
         // Even after a failure, some segments may have moved.
         self.sync_dirs(aside)?;
         saved
     }
 
     fn sync_dirs(&self, aside: &Path) -> io::Result<()> {
-        self.disk.sync_dir(aside)?;
-        self.disk.sync_dir(&self.dir)
+        self.dir.disk().sync_dir(aside)?;
+        self.dir.sync()
     }
 
-    fn save_segments(&mut self, to: Offset, aside: &Path) -> io::Result<()> {
+    fn save_segments(&mut self, to: Offset, aside: &Path, index_interval: u32) -> io::Result<()> {
         for (index, segment) in self.segments.iter().enumerate().rev() {
             if segment.end <= to {
                 break;
             }
             if segment.base < to || index == 0 {
-                return self.split_segment(index, to, aside);
+                return self.split_segment(index, to, aside, index_interval);
             }
             let [path, target] =
-                [self.dir.as_path(), aside].map(|dir| name::file(dir, segment.base, name::LOG));
-            self.disk.rename(&path, &target)?;
+                [self.dir.path(), aside].map(|dir| name::file(dir, segment.base, name::LOG));
+            self.dir.disk().rename(&path, &target)?;
         }
         Ok(())
     }
 
     /// Saves the end of a segment, and gives the segment a new file with the part that stays. The original must
     /// not change, because zero-copy responses in socket buffers may still refer to its pages.
-    fn split_segment(&mut self, index: usize, to: Offset, aside: &Path) -> io::Result<()> {
-        let disk = &*self.disk;
+    fn split_segment(
+        &mut self,
+        index: usize,
+        to: Offset,
+        aside: &Path,
+        index_interval: u32,
+    ) -> io::Result<()> {
+        let disk = &**self.dir.disk();
         let segment = &self.segments[index];
-        let path = name::file(&self.dir, segment.base, name::LOG);
+        let path = self.dir.file(segment.base, name::LOG);
         let original = disk.open(&path, OpenMode::Read)?;
-        let kept = part_before(
-            disk,
-            &self.dir,
-            segment,
-            &*original,
-            to,
-            self.config.index_interval_bytes,
-        )?;
+        let kept = part_before(disk, self.dir.path(), segment, &*original, to, index_interval)?;
         let end_copy = copy_durably(
             disk,
             &*original,
@@ -101,9 +105,9 @@ impl PartitionLog {
     /// Saves a segment's batches from the position `from` on, with room for only a part of them. Each piece becomes a
     /// file, last one first, and is then cut off the segment.
     fn move_in_pieces(&mut self, index: usize, from: u64, aside: &Path) -> io::Result<()> {
-        let disk = &*self.disk;
+        let disk = &**self.dir.disk();
         let segment = &mut self.segments[index];
-        let file = segment.open(disk, &self.dir)?;
+        let file = segment.open(disk, self.dir.path())?;
         let piece_bytes = disk.space(aside)?.available / 4;
         let mut first_offsets = BTreeMap::new();
         let mut scan =
