@@ -78,6 +78,8 @@ impl JournaledFile {
                 state.extend_buffer(end, part);
                 end += part.len() as u64;
             }
+            let journaled_end = runs.open.last().map(|run| run.end);
+            assert_eq!(journaled_end, Some(end), "only what the journal has waits in memory");
         } else {
             state.write_buffer(&**file)?;
             write_parts(&**file, position, payload.parts)?;
@@ -172,6 +174,7 @@ impl File for JournaledFile {
         self.journal.sync_segment(&self.state, &*self.file)?;
         let mut runs = self.state.runs();
         runs.covered_shrinks = runs.covered_shrinks.max(shrinks);
+        assert!(runs.covered_shrinks <= runs.shrinks, "a sync covers only earlier truncations");
         Ok(())
     }
 

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use world::{Disk, File, OpenMode};
 
 use super::Journal;
+use super::cases::{self, AppendAction, Destination, Need};
 use super::format::in_memory;
 use super::lost_ends::remove_ended_runs;
 use super::replay::{JournalDamage, if_found};
 use super::scan::{Contents, read_header};
-use super::targets::{Action, Targets};
+use super::targets::Targets;
 use crate::log_dir::has_current_boot_id;
 use crate::segment::name;
 
@@ -57,7 +58,7 @@ impl JournalView {
             damage: None,
             targets: Targets::default(),
         };
-        if journal.is_needed()? != Some(false)
+        if journal.need()? != Need::No
             && let Some(file) = if_found(disk.open(&view.path, OpenMode::Read))?
         {
             view.load(&journal, &*file, dir)?;
@@ -79,7 +80,7 @@ impl JournalView {
         contents.runs.retain(|_, run| Some(&run.segment.partition) == partition.as_ref());
         remove_ended_runs(journal, file, &header, &mut contents)?;
         self.targets = Targets::read(journal, &contents)?;
-        if self.targets.list.iter().any(|target| target.is_other_topic) {
+        if self.targets.with(Destination::OtherTopic).next().is_some() {
             self.damage.get_or_insert(JournalDamage::TopicId);
         }
         let missing = self.targets.list.iter().filter(|target| target.len.is_none());
@@ -87,7 +88,8 @@ impl JournalView {
         contents.for_each_append(file, &header, |lsn, entry, bytes| {
             let range = entry.position..entry.position + bytes.len() as u64;
             let target = self.targets.of_run(entry.run);
-            if target.action(journal, &contents, lsn, range.start, bytes)? == Action::Skip
+            let facts = target.observe(journal, &contents, lsn, range.start, bytes)?;
+            if cases::append_action(facts) == AppendAction::Skip
                 || range.start > target.len.unwrap_or(0)
             {
                 return Ok(());

@@ -7,6 +7,7 @@ use std::io;
 use world::File;
 
 use super::Journal;
+use super::cases::{self, RunAction, RunFacts};
 use super::format::Header;
 use super::replay::if_found;
 use super::scan::Contents;
@@ -38,10 +39,10 @@ pub(super) fn remove_ended_runs(
             closed.insert(*lsn, target);
         }
     }
+    let mut continued = BTreeSet::new();
     contents.for_each_append(file, header, |lsn, entry, bytes| {
         if lsn > last_gap {
-            // The run went on after the damage.
-            changed.remove(&entry.run);
+            continued.insert(entry.run);
         } else if let Some(target) = closed.get(&entry.run)
             && target.has_other_bytes(journal, entry.position, bytes)?
         {
@@ -49,6 +50,13 @@ pub(super) fn remove_ended_runs(
         }
         Ok(())
     })?;
-    contents.runs.retain(|lsn, _| !changed.contains(lsn));
+    contents.runs.retain(|lsn, _| {
+        let facts = RunFacts {
+            stops_before_damage: *lsn < last_gap && !continued.contains(lsn),
+            is_closed_and_changed: changed.contains(lsn),
+            ..RunFacts::default()
+        };
+        cases::run_action(facts) == RunAction::Replay
+    });
     Ok(())
 }

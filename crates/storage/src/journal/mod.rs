@@ -18,8 +18,10 @@
 //! | Beginning, truncating and ending runs | `runs` |
 //! | Growing the file and reusing chunks | `space` |
 //! | Segment files with their buffers | `disk`, `file`, `segments` |
-//! | Recovery | `scan`, `replay`, `targets`, `lost_ends`, `inspect` |
+//! | The cases of recovery | `cases` |
+//! | Observing and executing them | `scan`, `replay`, `targets`, `lost_ends`, `inspect` |
 
+mod cases;
 mod disk;
 mod file;
 mod format;
@@ -190,6 +192,7 @@ impl Journal {
         let Some((file, end)) = due?.flatten() else { return Ok(()) };
         self.check_sync(file.sync_data())?;
         self.with_writer(|writer| {
+            assert!((writer.synced..=writer.end).contains(&end), "one sync runs at a time");
             writer.synced = end;
             Ok(())
         })?;

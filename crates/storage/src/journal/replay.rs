@@ -1,24 +1,7 @@
 //! Opens the journal after a crash, and writes its appends to their segments. The logs then recover as if those had
 //! been synced: they rebuild indexes, leader epochs, producer state and aborted transactions from the batches.
 //!
-//! | Found | Meaning | Action |
-//! | --- | --- | --- |
-//! | No file, and the directory needs none | A clean stop | Nothing |
-//! | A file, although the directory needs none | It is unused, or from an earlier copy | Delete it, or set it aside if it has runs |
-//! | No file although one is needed, no intact header, or a shortened file | Damage | Report it |
-//! | A gap that nothing later shows to have been synced | The end; a write may be torn | Ignore what follows |
-//! | No marker at that end, in the same boot | An invalid entry may have been acknowledged | Continue as after a power loss |
-//! | A gap in the synced part | Damage | Report it, replay the rest, and set the file aside |
-//! | An append whose run has ended, or began before the start | Its segment is on disk or deleted | Skip it |
-//! | An append above its run's truncation | It was removed | Skip it |
-//! | An append whose directory has another topic's ID | The ID is corrupt, or the directory was replaced | [`Action::Skip`], as damage |
-//! | A run before damage, whose segment is closed and has changed, or whose directory a later topic uses | The gap hides its end | Skip it |
-//! | An append before damage, where the file has other bytes | The gap may hide its truncation | [`Action::Skip`] |
-//! | An append to a file that lacks bytes that were synced | The segment is damaged | [`Action::Write`], as after damage |
-//! | An append beyond the end of the file, without damage | An earlier, unacknowledged write is lost | [`Action::Skip`] |
-//! | Any other append | | [`Action::Write`], and create what is missing |
-//!
-//! After damage, a log with an invalid batch is not truncated but quarantined ([`name::JOURNAL_DAMAGE`]).
+//! This module observes and executes; [`super::cases`] decides.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,12 +12,15 @@ use std::sync::Arc;
 use world::{Disk, File, OpenMode};
 
 use super::Journal;
+use super::cases::{
+    self, AppendAction, Destination, Ending, EntryFacts, FileAction, FileState, Need,
+};
 use super::format::Header;
 use super::lost_ends::remove_ended_runs;
 use super::scan::{Contents, read_header};
 use super::segments::Run;
 use super::space::write_header;
-use super::targets::{Action, Targets};
+use super::targets::Targets;
 use super::writer::Writer;
 use crate::log_dir::withdraw_boot_markers;
 use crate::sealed;
@@ -97,34 +83,47 @@ impl Journal {
         is_same_boot: bool,
     ) -> io::Result<(Arc<Self>, ReplayReport)> {
         let journal = Self::new(disk, root);
+        let need = journal.need()?;
+        let mut replayable = None;
+        let mode = if need == Need::No { OpenMode::Read } else { OpenMode::Write };
+        let state = match if_found(journal.disk.open(&journal.path(), mode))? {
+            None => FileState::Missing,
+            Some(file) if need == Need::No => journal.read_leftover(&*file)?,
+            Some(file) => {
+                // What is replayed must be on disk. After a failed sync, the page cache may claim more than that.
+                file.sync_data()?;
+                if !is_same_boot {
+                    file.drop_cached(0, file.len()?);
+                }
+                replayable = read_header(&*file)?.map(|header| (file, header));
+                if replayable.is_some() { FileState::MayHaveRuns } else { FileState::NoHeader }
+            }
+        };
         let mut report = ReplayReport::default();
-        match journal.is_needed()? {
-            Some(false) => journal.remove_leftover()?,
-            Some(true) if !journal.disk.exists(&journal.path()) => {
-                report.damage = Some(JournalDamage::Missing);
-            }
-            Some(true) | None => {}
-        }
-        if let Some(file) = if_found(journal.disk.open(&journal.path(), OpenMode::Write))? {
-            // What is replayed must be on disk. After a failed sync, the page cache may claim more than that.
-            file.sync_data()?;
-            if !is_same_boot {
-                file.drop_cached(0, file.len()?);
-            }
-            match read_header(&*file)? {
-                Some(header) => report = journal.replay(file, header, is_same_boot)?,
-                None => report.damage = Some(JournalDamage::Header),
-            }
-            if report.damage.is_some() {
-                journal.disk.rename(&journal.path(), &journal.damaged_path())?;
+        match cases::file_action(need, state) {
+            FileAction::Nothing => {}
+            FileAction::Delete => {
+                journal.disk.remove_file(&journal.path())?;
                 journal.disk.sync_dir(root)?;
             }
+            FileAction::SetAside => {
+                tracing::warn!(path = %journal.damaged_path().display(), "set aside a journal that is older than the logs");
+                journal.set_aside()?;
+            }
+            FileAction::Report(damage) => report.damage = Some(damage),
+            FileAction::Replay => {
+                let (file, header) = replayable.expect("only a file with a header is replayed");
+                report = journal.replay(file, header, is_same_boot)?;
+            }
+        }
+        if report.damage.is_some() && state != FileState::Missing {
+            journal.set_aside()?;
         }
         Ok((journal, report))
     }
 
-    /// Whether the directory's format says that its logs are incomplete without a journal. `None` if it names no format.
-    pub(super) fn is_needed(&self) -> io::Result<Option<bool>> {
+    /// Reads the directory's format.
+    pub(super) fn need(&self) -> io::Result<Need> {
         let read = |name: &str| {
             if_found(self.disk.read(&self.root.join(name))).map(Option::unwrap_or_default)
         };
@@ -134,9 +133,9 @@ impl Journal {
         let original = String::from_utf8_lossy(&original);
         let text = sealed::unseal(&copy).unwrap_or(&original);
         match text.lines().find_map(|line| line.strip_prefix("klamm.format=")).map(str::trim) {
-            None => Ok(None),
-            Some("1") => Ok(Some(false)),
-            Some("2") => Ok(Some(true)),
+            None => Ok(Need::Unknown),
+            Some("1") => Ok(Need::No),
+            Some("2") => Ok(Need::Yes),
             Some(format) => Err(io::Error::other(format!(
                 "{} has format {format:?}; hint: run a newer version of klamm",
                 self.root.display()
@@ -144,21 +143,17 @@ impl Journal {
         }
     }
 
-    fn remove_leftover(&self) -> io::Result<()> {
-        let Some(file) = if_found(self.disk.open(&self.path(), OpenMode::Read))? else {
-            return Ok(());
-        };
+    /// Examines a file that the directory does not need.
+    fn read_leftover(&self, file: &dyn File) -> io::Result<FileState> {
         // A killed broker may not have synced its change of the format.
         self.disk.sync_dir(&self.root)?;
-        let contents = read_header(&*file)?
-            .map(|header| Contents::read(&*file, &header, false))
-            .transpose()?;
-        if contents.is_some_and(|it| it.runs.is_empty()) {
-            self.disk.remove_file(&self.path())?;
-        } else {
-            tracing::warn!(path = %self.damaged_path().display(), "set aside a journal that is older than the logs");
-            self.disk.rename(&self.path(), &self.damaged_path())?;
-        }
+        let Some(header) = read_header(file)? else { return Ok(FileState::NoHeader) };
+        let has_runs = !Contents::read(file, &header, false)?.runs.is_empty();
+        Ok(if has_runs { FileState::MayHaveRuns } else { FileState::NoRuns })
+    }
+
+    fn set_aside(&self) -> io::Result<()> {
+        self.disk.rename(&self.path(), &self.damaged_path())?;
         self.disk.sync_dir(&self.root)
     }
 
@@ -170,20 +165,21 @@ impl Journal {
     fn replay(
         &self,
         file: Arc<dyn File>,
-        mut header: Header,
+        header: Header,
         is_same_boot: bool,
     ) -> io::Result<ReplayReport> {
         let mut contents = Contents::read(&*file, &header, is_same_boot)?;
         remove_ended_runs(self, &*file, &header, &mut contents)?;
-        let mut damage =
-            contents.damage.map(|(first, _)| JournalDamage::Entry(header.locate(first).start));
         let mut targets = Targets::read(self, &contents)?;
-        for target in targets.list.iter().filter(|target| target.is_other_topic) {
+        for target in targets.with(Destination::OtherTopic) {
             tracing::error!(path = %target.dir().display(), "not replaying records into a directory with another topic id");
-            damage.get_or_insert(JournalDamage::TopicId);
         }
-        let mut report = ReplayReport { bytes: 0, damage };
-        if damage.is_none() && contents.lacks_end_marker(&*file, &header)? {
+        let ending = cases::ending(EntryFacts {
+            damage_position: contents.damage.map(|(first, _)| header.locate(first).start),
+            has_other_topic: targets.with(Destination::OtherTopic).next().is_some(),
+            has_end_marker: !contents.lacks_end_marker(&*file, &header)?,
+        });
+        if ending == Ending::ContinueAfterPowerLoss {
             if is_same_boot {
                 tracing::warn!(
                     "the journal ends in an incomplete write; recovering as after a power loss"
@@ -192,19 +188,44 @@ impl Journal {
             // A tool may not know the broker's boot ID, and either marker may exist without the other.
             withdraw_boot_markers(&*self.disk, &self.root)?;
         }
-        for target in targets.list.iter().filter(|target| target.is_short) {
+        for target in targets.with(Destination::Short) {
             // The marker comes first, because the file will no longer be short.
             self.disk.create_dir_all(target.dir())?;
             self.disk.open(&target.dir().join(name::JOURNAL_DAMAGE), OpenMode::Create)?;
             self.disk.sync_dir(target.dir())?;
         }
+        let bytes = self.write_appends(&*file, &header, &contents, &mut targets)?;
+        if let Ending::Report(damage) = ending {
+            for target in &targets.list {
+                if_found(
+                    self.disk.open(&target.dir().join(name::JOURNAL_DAMAGE), OpenMode::Create),
+                )?;
+                self.write_back(&target.state)?;
+            }
+            return Ok(ReplayReport { bytes, damage: Some(damage) });
+        }
+        self.resume(file, header, &contents, &mut targets)?;
+        Ok(ReplayReport { bytes, damage: None })
+    }
+
+    /// Writes the appends to their segments, and opens their runs. Returns the number of bytes.
+    fn write_appends(
+        &self,
+        file: &dyn File,
+        header: &Header,
+        contents: &Contents,
+        targets: &mut Targets,
+    ) -> io::Result<u64> {
+        let mut written = 0;
         let mut run_ends = BTreeMap::new();
-        contents.for_each_append(&*file, &header, |lsn, entry, bytes| {
+        contents.for_each_append(file, header, |lsn, entry, bytes| {
             let range = entry.position..entry.position + bytes.len() as u64;
             let target = targets.of_run(entry.run);
-            if target.action(self, &contents, lsn, range.start, bytes)? == Action::Write {
+            if cases::append_action(target.observe(self, contents, lsn, range.start, bytes)?)
+                == AppendAction::Write
+            {
                 target.write(self, range.start, bytes)?;
-                report.bytes += bytes.len() as u64;
+                written += bytes.len() as u64;
             }
             run_ends.insert(entry.run, range.end);
             Ok(())
@@ -215,15 +236,17 @@ impl Journal {
             let end = run_ends.get(lsn).copied().unwrap_or(run.segment.synced_bytes.min(run.limit));
             targets.of_run(*lsn).state.runs().open.push(Run { lsn: *lsn, end });
         }
-        if damage.is_some() {
-            for target in &targets.list {
-                if_found(
-                    self.disk.open(&target.dir().join(name::JOURNAL_DAMAGE), OpenMode::Create),
-                )?;
-                self.write_back(&target.state)?;
-            }
-            return Ok(report);
-        }
+        Ok(written)
+    }
+
+    /// Continues an undamaged journal after its last entry, with the replayed runs.
+    fn resume(
+        &self,
+        file: Arc<dyn File>,
+        mut header: Header,
+        contents: &Contents,
+        targets: &mut Targets,
+    ) -> io::Result<()> {
         assert!(contents.end >= header.synced, "an undamaged journal has all synced entries");
         header.synced = contents.end;
         header.generation += 1;
@@ -243,6 +266,6 @@ impl Journal {
         for target in &targets.list {
             self.truncate(&target.state, target.len.unwrap_or(0))?;
         }
-        Ok(report)
+        Ok(())
     }
 }

@@ -63,7 +63,9 @@ impl Journal {
                     id.synced_bytes,
                     Payload::new(&[id.encode().into()]),
                 )?;
-                writer.runs.insert(lsn, Arc::clone(state));
+                assert!(runs.open.last().is_none_or(|it| it.lsn < lsn), "runs are listed in order");
+                let previous = writer.runs.insert(lsn, Arc::clone(state));
+                assert!(previous.is_none(), "each run begins with an entry of its own");
                 runs.open.push(Run { lsn, end: position });
                 runs.is_growing = true;
                 runs.named_at = lsn;
@@ -100,6 +102,10 @@ impl Journal {
             Err(error) if is_full(&error) => self.write_back(state)?,
             result => result?,
         }
+        assert!(
+            state.runs().open.iter().all(|run| run.end <= len),
+            "every run is limited or ended"
+        );
         self.sync_until(|writer| writer.revoked)
     }
 

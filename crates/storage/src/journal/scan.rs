@@ -1,10 +1,11 @@
 //! Reads the journal's entries, and finds out where it ends and which runs are open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use world::File;
 
+use super::cases::{self, RunAction, RunFacts};
 use super::format::{
     APPEND_BYTES_MAX, ENTRY_HEADER_BYTES, Entry, HEADERS_BYTES, Header, Kind, Lsn, SegmentId,
     in_memory,
@@ -116,24 +117,35 @@ impl Contents {
             }
         }
         gaps.push(expected);
+        // A gap that nothing shows to have been synced is the end, where a write may be torn.
         let (damaged, torn) = gaps.split_at(gaps.partition_point(|gap| *gap < synced));
         let end = torn.first().copied().unwrap_or(expected);
-        begun.retain(|lsn, _| (header.start..end).contains(lsn));
-        if !damaged.is_empty() {
-            // A directory passes to another topic only after its runs have ended, although a gap may hide that.
-            let mut last_topics = BTreeMap::new();
-            for run in begun.values() {
-                last_topics.insert(run.segment.partition.clone(), run.segment.topic_id);
-            }
-            begun.retain(|_, run| last_topics[&run.segment.partition] == run.segment.topic_id);
-        }
+        assert!((header.start..=header.limit()).contains(&end), "the entries are in the chunks");
+        begun.retain(|lsn, _| *lsn < end);
+        let mut ended = BTreeSet::new();
         for (_, entry) in revocations.iter().filter(|(lsn, _)| *lsn < end) {
             if entry.kind == Kind::End {
-                begun.remove(&entry.run);
+                ended.insert(entry.run);
             } else if let Some(run) = begun.get_mut(&entry.run) {
                 run.limit = run.limit.min(entry.position);
             }
         }
+        // Without a gap, no `End` entry is hidden, and the order of topics adds nothing.
+        let mut last_topics = BTreeMap::new();
+        if !damaged.is_empty() {
+            for (_, run) in begun.range(header.start..) {
+                last_topics.insert(run.segment.partition.clone(), run.segment.topic_id);
+            }
+        }
+        begun.retain(|lsn, run| {
+            let last_topic = last_topics.get(&run.segment.partition);
+            let facts = RunFacts {
+                has_ended: *lsn < header.start || ended.contains(lsn),
+                has_later_topic: last_topic.is_some_and(|topic| *topic != run.segment.topic_id),
+                ..RunFacts::default()
+            };
+            cases::run_action(facts) == RunAction::Replay
+        });
         let is_shortened = file.len()? < HEADERS_BYTES as u64 + header.size();
         let damage = damaged.first().copied().zip(damaged.last().copied());
         Ok(Self { end, damage: damage.or(is_shortened.then_some((end, end))), runs: begun })

@@ -129,6 +129,8 @@ impl Journal {
         self.sync_until(|_| Lsn::MAX)?;
         self.with_writer(|writer| {
             assert!(header.start <= writer.needed_from(), "no run's chunk is reused");
+            assert!(header.synced <= writer.synced, "the header claims only completed syncs");
+            assert!(header.limit() >= writer.header.limit(), "the room to end every run remains");
             writer.header = header;
             Ok(())
         })?;

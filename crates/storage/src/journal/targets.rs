@@ -1,4 +1,4 @@
-//! The segments that a replay writes to, and the decision about each append. `replay` has the table of cases.
+//! The segments that a replay writes to, and what each append finds there.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use world::OpenMode;
 
 use super::Journal;
+use super::cases::{AppendFacts, Destination, Stored};
 use super::file::BUFFER_BYTES_MAX;
 use super::format::{Lsn, SegmentId, in_memory};
 use super::replay::if_found;
@@ -22,24 +23,16 @@ const BUFFERS_BYTES_MAX: u64 = 16 << 20;
 /// How many topics keep their new `partition.metadata` open. Further ones take turns.
 const METADATA_FILES_MAX: usize = 128;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
-    Skip,
-    Write,
-}
-
 /// A segment that has an open run.
 pub(super) struct Target {
     pub state: Arc<SegmentState>,
     id: SegmentId,
     /// The length, including what was replayed so far, or `None` if there is no file.
     pub len: Option<u64>,
-    pub is_other_topic: bool,
+    pub destination: Destination,
     has_topic_id: bool,
     /// Shared within a topic, so that a replay needs no more space than the broker did.
     metadata_file: Arc<PartitionMetadataFile>,
-    /// Whether the file is shorter than its part that had been synced.
-    pub is_short: bool,
 }
 
 impl Target {
@@ -49,36 +42,40 @@ impl Target {
         let metadata = if_found(journal.disk.read(&dir.join(name::PARTITION_METADATA)))?;
         let stored_id =
             metadata.and_then(|bytes| name::parse_metadata(str::from_utf8(&bytes).ok()?));
+        let is_other_topic = stored_id.is_some_and(|stored| !is_same_topic(stored, id.topic_id));
         Ok(Self {
             len: if_found(journal.disk.open(&path, OpenMode::Read).and_then(|file| file.len()))?,
             state: journal.segments.get_or_create(&path),
             id: id.clone(),
-            is_other_topic: stored_id.is_some_and(|stored| !is_same_topic(stored, id.topic_id)),
+            destination: if is_other_topic { Destination::OtherTopic } else { Destination::Intact },
             has_topic_id: stored_id.is_some(),
             metadata_file: Arc::default(),
-            is_short: false,
         })
     }
 
-    /// Decides about the append of `bytes` at `position`, in the entry at `lsn`. The file's length proves nothing even in
-    /// the same boot, because the volume may be a snapshot, or may have been detached.
-    pub(super) fn action(
+    /// Describes the append of `bytes` at `position`, in the entry at `lsn`.
+    pub(super) fn observe(
         &self,
         journal: &Journal,
         contents: &Contents,
         lsn: Lsn,
         position: u64,
         bytes: &[u8],
-    ) -> io::Result<Action> {
+    ) -> io::Result<AppendFacts> {
         let len = self.len.unwrap_or(0);
         let precedes_damage = contents.damage.is_some_and(|(_, last)| lsn < last);
         let follows_damage = contents.damage.is_some_and(|(first, _)| lsn > first);
-        let is_skipped = self.is_other_topic
-            || (!follows_damage && !self.is_short && position > len)
-            || (precedes_damage
-                && position < len
-                && self.has_other_bytes(journal, position, bytes)?);
-        Ok(if is_skipped { Action::Skip } else { Action::Write })
+        // Comparing costs a read, and matters only before damage.
+        let is_compared =
+            precedes_damage && position < len && self.destination != Destination::OtherTopic;
+        let stored = if position > len {
+            Stored::Hole
+        } else if is_compared && self.has_other_bytes(journal, position, bytes)? {
+            Stored::OtherBytes
+        } else {
+            Stored::NoConflict
+        };
+        Ok(AppendFacts { destination: self.destination, stored, follows_damage, precedes_damage })
     }
 
     /// Zeros are what a lost write leaves.
@@ -106,6 +103,7 @@ impl Target {
         position: u64,
         bytes: &[u8],
     ) -> io::Result<()> {
+        assert_ne!(self.destination, Destination::OtherTopic, "records stay in their topic");
         if !self.has_topic_id {
             journal.disk.create_dir_all(self.dir())?;
             self.metadata_file.restore(&*journal.disk, self.dir(), self.id.topic_id)?;
@@ -153,8 +151,11 @@ impl Targets {
             if index == targets.list.len() {
                 // Only the oldest run knows what the file must have without the journal.
                 let mut target = Target::read(journal, &run.segment)?;
-                target.is_short = !target.is_other_topic
-                    && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit);
+                if target.destination == Destination::Intact
+                    && target.len.unwrap_or(0) < run.segment.synced_bytes.min(run.limit)
+                {
+                    target.destination = Destination::Short;
+                }
                 let topic = Some(run.segment.topic_id);
                 let has_own_file = !target.has_topic_id
                     && (metadata_files.len() < METADATA_FILES_MAX
@@ -166,6 +167,10 @@ impl Targets {
             targets.by_run.insert(*lsn, index);
         }
         Ok(targets)
+    }
+
+    pub(super) fn with(&self, destination: Destination) -> impl Iterator<Item = &Target> {
+        self.list.iter().filter(move |target| target.destination == destination)
     }
 
     pub(super) fn of_run(&mut self, run: Lsn) -> &mut Target {

@@ -71,6 +71,7 @@ impl Writer {
         position: u64,
         payload: Payload<'_>,
     ) -> io::Result<()> {
+        assert!(run <= self.end && self.synced <= self.end, "an entry refers only to earlier ones");
         let entry = Entry {
             kind,
             run,
