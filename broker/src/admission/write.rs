@@ -186,7 +186,7 @@ impl Admission {
         if produced.is_held_back
             && let Ok(partition) = self.replicas.partition(id)
         {
-            partition.borrow_mut().on_held_back_producer(self.replicas.now());
+            partition.borrow_mut().via_bucket_mut().on_held_back_producer(self.replicas.now());
         }
         self.replicas.append(id, produced.batch, origin, produced.acks, reply);
     }
@@ -230,7 +230,7 @@ impl Admission {
         let (Ok(partition), Ok(batch)) = (self.replicas.partition(id), Batch::parse(batch)) else {
             return false;
         };
-        let verdict = partition.borrow().producers().check(batch.header());
+        let verdict = partition.borrow().log().producers().check(batch.header());
         matches!(verdict, Ok(SequenceCheck::Duplicate(_))) && batch.verify().is_ok()
     }
 }

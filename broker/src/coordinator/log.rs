@@ -88,7 +88,7 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
         let partition = self.replicas.partition(self.id).ok()?;
         let partition = partition.borrow();
         let broker = &self.replicas.node.state().settings.broker;
-        (partition.offsets().end == 0).then(|| S::empty(broker, partition.log_config()))
+        (partition.offsets().end == 0).then(|| S::empty(broker, &partition.settings().log))
     }
 
     fn replay(&self) -> LocalBoxFuture<'_, Result<(S, Offset), String>> {
@@ -101,7 +101,7 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
         let mut partition = partition.borrow_mut();
         let is_pending = partition.offsets().high_watermark < end;
         if is_pending {
-            partition.watch(FetchIsolation::HighWatermark, wait, 0);
+            partition.readers_mut().watch(FetchIsolation::HighWatermark, wait, 0);
         }
         is_pending
     }
@@ -114,12 +114,13 @@ impl InternalPartition {
         let Self { replicas, tiers, id } = self;
         let partition = replicas.partition(*id).map_err(|error| error.to_string())?;
         let mut state =
-            S::empty(&replicas.node.state().settings.broker, partition.borrow().log_config());
+            S::empty(&replicas.node.state().settings.broker, &partition.borrow().settings().log);
         let mut from = partition.borrow().offsets().start;
         // The first offset of each open transaction, by producer ID. These do not change during the
         // load, because no transaction marker is appended.
         let open_transactions: BTreeMap<i64, Offset> = partition
             .borrow()
+            .log()
             .producers()
             .open_transactions()
             .map(|(first, id)| (id, first))

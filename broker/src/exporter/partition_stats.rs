@@ -53,10 +53,10 @@ impl PartitionStats {
 
     fn add_partition(&mut self, partition: &Partition, now: Now) {
         if partition.has_corrupt_batch() {
-            self.corrupt_logs.push(partition.log_name().clone());
+            self.corrupt_logs.push(partition.log().dir().partition().clone());
         }
         let Some(stats) = partition.leader_stats() else { return };
-        let (offsets, producers) = (partition.offsets(), partition.producers());
+        let (offsets, producers) = (partition.offsets(), partition.log().producers());
         self.replica_lag = self.replica_lag.max(stats.replica_lag);
         let logs = LogTotals {
             bytes: stats.bytes,
@@ -72,7 +72,7 @@ impl PartitionStats {
                 (partition.name().clone(), now.wall_ms - producer.last_seen_ms);
             self.transactions.push(OpenTransaction { partition, producer_id, idle_ms });
         }
-        self.backlog.add(partition.upload_backlog(now).unwrap_or_default());
+        self.backlog.add(partition.uploads().upload_backlog(now).unwrap_or_default());
     }
 
     /// Merges the statistics of another shard.

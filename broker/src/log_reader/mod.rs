@@ -309,7 +309,7 @@ impl LogReader<'_> {
                     if partition.offsets().wakeup_offset(isolation) > visible_end {
                         wait.wake();
                     } else {
-                        partition.watch(isolation, &wait, plan_index);
+                        partition.readers_mut().watch(isolation, &wait, plan_index);
                     }
                 }
             };

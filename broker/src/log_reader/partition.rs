@@ -123,7 +123,7 @@ impl<'a> LocalRead<'a> {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             // Register before reading, so that any later append marks the partition dirty.
-            partition.watch_session(dirty_partitions);
+            partition.readers_mut().watch_session(dirty_partitions);
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl<'a> LocalRead<'a> {
         // are still returned.
         let report_watermarks = self.shard_read.reader.is_replica()
             || self.is_follower_read
-            || self.partition.is_watermark_current();
+            || self.partition.role().is_watermark_current();
         let reported = |offset: Offset| if report_watermarks { offset } else { -1 };
         let offsets = self.partition.offsets();
         LogReadResult {
@@ -173,7 +173,7 @@ impl<'a> LocalRead<'a> {
         if let Reader::Consumer { dirty_partitions: Some(dirty), .. } = &self.shard_read.reader
             && !matches!(outcome.result, Ok(Location::Remote(_)))
         {
-            self.partition.watch_consumer_session(dirty);
+            self.partition.readers_mut().watch_consumer_session(dirty);
         }
         result.visible_end = outcome.offsets.wakeup_offset(isolation);
         result.readable = from..outcome.offsets.limit(isolation);
@@ -192,7 +192,7 @@ impl<'a> LocalRead<'a> {
             return Ok(None);
         }
         let requested = LeaderEpoch(params.last_fetched_epoch);
-        match self.partition.end_offset_for_epoch(requested) {
+        match self.partition.log().end_offset_for_epoch(requested) {
             Some((epoch, end)) if epoch < requested || end < params.fetch_offset => {
                 Ok(Some((epoch, end)))
             }
@@ -208,7 +208,7 @@ impl<'a> LocalRead<'a> {
     fn record_follower_fetch(&mut self, result: &mut LogReadResult) {
         let Reader::Replica { id, epoch, .. } = self.shard_read.reader else { return };
         let params = &self.request.params;
-        let is_in_sync = self.partition.is_in_sync(id);
+        let is_in_sync = self.partition.role().is_in_sync(id);
         // A follower that is out of disk space requests zero bytes. If it joined the ISR, producers
         // would wait for it in vain.
         if is_in_sync || params.max_bytes > 0 {
@@ -220,7 +220,7 @@ impl<'a> LocalRead<'a> {
         let offsets = self.partition.offsets();
         result.high_watermark = offsets.high_watermark;
         result.is_idle_follower =
-            params.fetch_offset == offsets.end && self.partition.is_in_sync(id);
+            params.fetch_offset == offsets.end && self.partition.role().is_in_sync(id);
     }
 
     /// Adds the records to `result`, or the read that would block.

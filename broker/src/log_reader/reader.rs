@@ -87,7 +87,7 @@ pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// Whether this replica is a follower that can serve [`Reader::Debugging`].
 pub(crate) fn is_readable_follower(partition: &Partition) -> bool {
-    !partition.is_leader() && !partition.is_truncating()
+    !partition.is_leader() && !partition.role().is_truncating()
 }
 
 /// Returns an error code if this broker may not serve the partition as its leader.

@@ -17,8 +17,8 @@ impl LocalRead<'_> {
         };
         let partition = &mut *self.partition;
         let params = &self.request.params;
-        let is_candidate = partition.replicates_via_bucket()
-            && partition.is_in_sync(follower)
+        let is_candidate = partition.settings().replicates_via_bucket
+            && partition.role().is_in_sync(follower)
             && params.fetch_offset < partition.offsets().end
             && params.max_bytes > 0
             && is_worth_uploading(location);

@@ -331,7 +331,7 @@ impl Copier {
                 && let Some(topic) = image.topic_by_id(id.topic)
                 && let Some(link) = topic.active_link()
             {
-                let end = partition.borrow().next_offset();
+                let end = partition.borrow().log().queued_end();
                 let may_skip =
                     link.may_skip(image, id.index, end, self.follows_start(image, topic));
                 entry.state.on_source_start(start, end, may_skip);

@@ -116,7 +116,7 @@ impl Check {
         let shared_at_promotion =
             self.common_end.map_or(Offset::MAX, |common| shared_end(common, partition));
         let common_end = kept_by_source.min(shared_at_promotion);
-        if common_end < partition.next_offset() {
+        if common_end < partition.log().queued_end() {
             entry.diverged_at = Some(common_end);
             entry.state.stop(if common_end == kept_by_source {
                 StopReason::SourceTruncated
@@ -135,7 +135,7 @@ impl Check {
 /// Returns how much this log still has of what the other cluster copied from it.
 fn shared_end(common: CommonEnd, partition: &Partition) -> Offset {
     let kept = common.local_epoch.and_then(|copied| {
-        let (epoch, end) = partition.end_offset_for_epoch(LeaderEpoch(copied.epoch))?;
+        let (epoch, end) = partition.log().end_offset_for_epoch(LeaderEpoch(copied.epoch))?;
         Some(copied.common_end(epoch.0, end))
     });
     kept.map_or(common.offset, |kept| kept.min(common.offset))

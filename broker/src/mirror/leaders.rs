@@ -153,13 +153,14 @@ impl MirrorLeaders {
         let describe = |id: PartitionId| {
             let partition = self.replicas.partition(id).ok()?;
             let partition = partition.borrow();
-            let open = partition.producers().open_transactions().take(REPORTED_TRANSACTIONS_MAX);
+            let open =
+                partition.log().producers().open_transactions().take(REPORTED_TRANSACTIONS_MAX);
             let mut progress = PartitionProgress {
                 topic_id: id.topic,
                 index: id.index,
                 start_offset: partition.offsets().start,
                 high_watermark: partition.offsets().high_watermark,
-                end_offset: partition.next_offset(),
+                end_offset: partition.log().queued_end(),
                 is_copying,
                 leader_epoch: partition.leader_epoch().0,
                 open_transactions: open
@@ -172,7 +173,7 @@ impl MirrorLeaders {
                 ..Default::default()
             };
             if let Some(since_ms) = since_ms {
-                let recent = partition.producers().iter().filter(|(_, producer)| {
+                let recent = partition.log().producers().iter().filter(|(_, producer)| {
                     producer.transaction_first_offset.is_some()
                         || (producer.coordinator_epoch >= 0 && producer.last_seen_ms >= since_ms)
                 });
@@ -183,21 +184,22 @@ impl MirrorLeaders {
             }
             let link = state.image.topic_by_id(id.topic).and_then(|topic| topic.active_link());
             let diverged_at = link.and_then(|link| link.history.diverged_at.get(&id.index));
-            let search = diverged_at.and_then(|offset| partition.search_size(*offset));
-            partition.is_watermark_current().then_some((progress, search))
+            let search =
+                diverged_at.and_then(|offset| partition.log().segments().search_size(*offset));
+            partition.role().is_watermark_current().then_some((progress, search))
         };
         topics.flat_map(|topic| self.led_partitions(topic)).filter_map(describe).collect()
     }
 
     /// Takes note of a partition whose role or settings have changed.
     pub(crate) fn on_changed(&self, partition: &PartitionRef) {
-        if partition.borrow().planned_truncation().is_some_and(|plan| plan.is_rewind()) {
+        if partition.borrow().role().planned_truncation().is_some_and(|plan| plan.is_rewind()) {
             truncate_logs(&self.replicas, vec![Rc::clone(partition)]);
         }
         let partition = partition.borrow();
-        if matches!(partition.mirror_role(), MirrorRole::Promoted { .. })
+        if matches!(&partition.settings().mirror, MirrorRole::Promoted { .. })
             && partition.is_leader()
-            && partition.producers().open_transactions().next().is_some()
+            && partition.log().producers().open_transactions().next().is_some()
         {
             self.to_abort.borrow_mut().insert(partition.id());
             self.aborts_due.notify_one();
@@ -227,14 +229,14 @@ impl MirrorLeaders {
         let markers: Vec<_> = {
             let partition = partition.borrow();
             if !partition.is_leader()
-                || !matches!(partition.mirror_role(), MirrorRole::Promoted { .. })
+                || !matches!(&partition.settings().mirror, MirrorRole::Promoted { .. })
             {
                 return false;
             }
             partition.abort_markers(now, |id| !state.image.is_local_producer(id))
         };
         // A failed write reopens the transactions.
-        let is_pending = !markers.is_empty() || partition.borrow().has_queued();
+        let is_pending = !markers.is_empty() || !partition.borrow().log().queue().is_empty();
         for marker in markers {
             drop(self.replicas.append_internal(id, marker));
         }

@@ -31,34 +31,20 @@ impl Partition {
         (end < self.log.state().end()).then_some(end)
     }
 
-    /// Whether the log has a corrupt range that must be refetched.
-    pub(crate) fn needs_refetch(&self) -> bool {
-        self.replica.corrupt_from().is_some()
-    }
-
     /// Whether a read found a corrupt batch that has been neither replaced nor deleted since.
     pub(crate) fn has_corrupt_batch(&self) -> bool {
-        self.needs_refetch()
+        self.role.needs_refetch()
             || self.corrupt_segment.is_some_and(|base| self.log.has_segment_at(base))
-    }
-
-    /// Whether to ask the controller to remove this corrupt replica from the ISR or the eligible
-    /// leader replicas (ELR). A leader stays while no other in-sync replica could take over.
-    pub(crate) fn should_resign(&self) -> bool {
-        let partition_state = &self.settings.partition_state;
-        partition_state.relies_on(self.settings.broker_id)
-            && (partition_state.leader != Some(self.settings.broker_id)
-                || partition_state.isr.len() > 1)
     }
 
     /// Plans a truncation at the corrupt segment, once this follower is no longer an election
     /// candidate. Returns whether it was planned.
     pub(crate) fn plan_corruption_truncation(&mut self) -> bool {
-        if self.jobs.is_flushing || self.planned_truncation().is_some() {
+        if self.jobs.is_flushing() || self.role.planned_truncation().is_some() {
             return false;
         }
         self.step(Event::DiscardCorruption);
-        let Some(plan) = self.planned_truncation() else { return false };
+        let Some(plan) = self.role.planned_truncation() else { return false };
         tracing::warn!(
             partition = %self.name(),
             from = plan.to,

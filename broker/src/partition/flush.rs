@@ -5,9 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::Offset;
 use storage::{FlushError, FlushJob, FlushReceipt};
-use tokio::sync::Notify;
 use world::tasks::{PeriodicYield, Pool, blocking};
 
 use super::{Partition, PartitionRef};
@@ -27,77 +25,19 @@ const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 const SATURATED_JOURNAL_SYNC: Duration = Duration::from_millis(100);
 const SATURATED_FLUSH: Duration = Duration::from_millis(800);
 
-/// A log bypasses the journal if it gets this much between two syncs. On a cloud disk, writing more than that twice
-/// costs more than the requests of a flush. Periodic flushes need fewer, because they run together.
-const JOURNAL_FSYNC_BYTES_MAX: usize = 256 << 10;
-const JOURNAL_REPLICATED_BYTES_MAX: usize = 64 << 10;
-
-/// The jobs that run on a partition's files.
-#[derive(Default)]
-pub(super) struct Jobs {
-    /// A flush or a truncation is running.
-    pub(super) is_flushing: bool,
-    /// The number of running jobs that delete or replace segments.
-    pub(super) removal_jobs: u32,
-    /// A timer will start a flush, for `flush.ms`.
-    pub(super) is_flush_scheduled: bool,
-    /// A follower waits until all records below this offset are on disk.
-    awaited_flush_offset: Offset,
-    /// Notified whenever a job ends.
-    pub(super) done: Rc<Notify>,
-}
-
-impl Jobs {
-    pub(super) fn flush_ended(&mut self) {
-        self.is_flushing = false;
-        self.done.notify_waiters();
-    }
-}
-
 impl Partition {
-    /// Whether a flush or a truncation is running.
-    pub(crate) fn is_flushing(&self) -> bool {
-        self.jobs.is_flushing
-    }
-
     /// Whether a flush is running that may have much to write. This excludes `fsync` partitions,
     /// which are flushed constantly but in small amounts.
     pub(crate) fn is_flushing_in_bulk(&self) -> bool {
-        self.jobs.is_flushing && self.settings.durability == config::Durability::Replicated
-    }
-
-    pub(crate) fn has_unsynced(&self) -> bool {
-        self.log.has_unsynced()
-    }
-
-    pub(crate) fn needs_flush(&self) -> bool {
-        self.log.needs_flush()
-    }
-
-    pub(crate) fn can_defer_flush(&self) -> bool {
-        self.log.can_defer_flush()
-    }
-
-    pub(crate) fn needs_journal_sync(&self) -> bool {
-        self.log.flush_progress().needs_journal_sync()
-    }
-
-    /// Records that the delay of [`super::FlushSchedule::After`] has passed.
-    pub(crate) fn on_flush_timer(&mut self) {
-        self.jobs.is_flush_scheduled = false;
-    }
-
-    pub(super) fn apply_journal_limit(&mut self) {
-        self.log.write_policy_mut().set_journal_limit(match self.settings.durability {
-            config::Durability::Fsync => JOURNAL_FSYNC_BYTES_MAX,
-            config::Durability::Replicated => JOURNAL_REPLICATED_BYTES_MAX,
-        });
+        self.jobs.is_flushing() && self.settings.durability == config::Durability::Replicated
     }
 }
 
 /// Makes these partitions' appends to the journal durable, and sends the acknowledgements that waited for that.
 pub(crate) async fn sync_journal(logs: &LogManager, partitions: &[PartitionRef]) {
-    let waiting = partitions.iter().filter(|partition| partition.borrow().needs_journal_sync());
+    let waiting = partitions
+        .iter()
+        .filter(|partition| partition.borrow().log.flush_progress().needs_journal_sync());
     let points: Vec<_> = waiting
         .map(|it| (it, it.borrow_mut().log.flush_progress_mut().begin_journal_sync()))
         .collect();
@@ -133,7 +73,7 @@ pub(crate) fn flush(logs: &Arc<LogManager>, partition: &PartitionRef) {
 
 /// Resumes a flush that was started while the log was being loaded and failed on a full disk.
 pub(crate) fn resume_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job: FlushJob) {
-    partition.borrow_mut().jobs.is_flushing = true;
+    partition.borrow_mut().jobs.begin_flush();
     spawn_flush(logs, partition, job);
 }
 
@@ -163,7 +103,7 @@ fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJ
                 }
                 Err(error) if error.is_full() && !logs.node.lifecycle.is_stopping() => {
                     if !partition.borrow().is_attached() {
-                        return cancel_flush(&partition);
+                        return partition.borrow_mut().jobs.end_flush();
                     }
                     if !std::mem::replace(&mut warned, true) {
                         let partition = partition.borrow();
@@ -250,7 +190,7 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
 /// Applies the result of a flush. Returns whether another flush is needed.
 pub(super) fn complete_flush(partition: &PartitionRef, receipt: FlushReceipt) -> bool {
     let mut partition = partition.borrow_mut();
-    partition.jobs.flush_ended();
+    partition.jobs.end_flush();
     if !partition.is_attached() {
         return false;
     }
@@ -262,24 +202,17 @@ pub(super) fn complete_flush(partition: &PartitionRef, receipt: FlushReceipt) ->
     // Flush even if no producer waits any more: the next leader cannot commit unflushed records.
     let has_unflushed = flushed_offset < partition.log.state().end();
     let is_awaited = (is_fsync && has_unflushed) || partition.is_flush_due();
-    (is_awaited && partition.needs_flush()) || flushed_offset < partition.jobs.awaited_flush_offset
-}
-
-/// Abandons a flush that hit a full disk, because its log has been detached.
-fn cancel_flush(partition: &PartitionRef) {
-    let mut partition = partition.borrow_mut();
-    partition.jobs.flush_ended();
+    (is_awaited && partition.log.needs_flush()) || partition.jobs.is_flush_awaited(flushed_offset)
 }
 
 fn fail_flush(logs: &Arc<LogManager>, partition: &PartitionRef, error: &FlushError) {
     let mut partition = partition.borrow_mut();
-    partition.jobs.is_flushing = false;
     tracing::error!(
         partition = %partition.name(), %error,
         "flush failed; writes are disabled until the broker restarts"
     );
     partition.fail(&error.to_string());
-    partition.jobs.done.notify_waiters();
+    partition.jobs.end_flush();
     logs.report_disk_error(error, error.is_full());
 }
 
@@ -288,8 +221,8 @@ pub(crate) async fn wait_until_flushed(logs: &Arc<LogManager>, partition: &Parti
     let (end, jobs_done) = {
         let mut partition = partition.borrow_mut();
         let end = partition.log.state().end();
-        partition.jobs.awaited_flush_offset = partition.jobs.awaited_flush_offset.max(end);
-        (end, Rc::clone(&partition.jobs.done))
+        partition.jobs.await_flush(end);
+        (end, partition.jobs.done())
     };
     loop {
         let notified = jobs_done.notified();
@@ -309,8 +242,8 @@ pub(crate) async fn wait_until_flushed(logs: &Arc<LogManager>, partition: &Parti
 
 /// If a flush is running, waits for the partition's next job to end.
 pub(crate) async fn wait_for_current_flush(partition: &PartitionRef) {
-    let jobs_done = Rc::clone(&partition.borrow().jobs.done);
-    if partition.borrow().jobs.is_flushing {
+    let jobs_done = partition.borrow().jobs.done();
+    if partition.borrow().jobs.is_flushing() {
         jobs_done.notified().await;
     }
 }
@@ -320,14 +253,11 @@ pub(crate) async fn wait_for_current_flush(partition: &PartitionRef) {
 pub(crate) async fn wait_for_jobs(partition: &PartitionRef) {
     // Interrupt compaction instead of waiting for a pass over the whole log.
     partition.borrow().log.compaction().interrupt();
-    let jobs_done = Rc::clone(&partition.borrow().jobs.done);
+    let jobs_done = partition.borrow().jobs.done();
     loop {
         let notified = jobs_done.notified();
-        {
-            let partition = partition.borrow();
-            if !partition.jobs.is_flushing && partition.jobs.removal_jobs == 0 {
-                return;
-            }
+        if partition.borrow().jobs.is_idle() {
+            return;
         }
         notified.await;
     }
@@ -335,10 +265,10 @@ pub(crate) async fn wait_for_jobs(partition: &PartitionRef) {
 
 pub(super) fn begin_flush(partition: &PartitionRef) -> Option<FlushJob> {
     let mut partition = partition.borrow_mut();
-    if partition.jobs.is_flushing || !partition.is_attached() {
+    if partition.jobs.is_flushing() || !partition.is_attached() {
         return None;
     }
     let job = partition.log.flush_job()?;
-    partition.jobs.is_flushing = true;
+    partition.jobs.begin_flush();
     Some(job)
 }

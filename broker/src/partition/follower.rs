@@ -7,19 +7,13 @@ use std::time::Duration;
 use engine::fetch_session::PartitionFetch;
 use engine::replication::follower;
 use engine::replication::replica::{Event, TruncationKind};
-use engine::{LeaderEpoch, Now, Offset};
+use engine::{LeaderEpoch, Now};
 use storage::RemoveJob;
 use wire::ErrorCode;
 use wire::fetch::response::PartitionData;
 
+use super::parts::role::LeaderOffsets;
 use super::{FetcherKey, FlushPolicy, Partition, Settings};
-
-/// The offsets in the current leader's last response.
-#[derive(Default)]
-pub(super) struct LeaderOffsets {
-    start: Offset,
-    pub(super) high_watermark: Offset,
-}
 
 /// The result of processing the leader's fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +34,13 @@ impl Partition {
     /// Returns the key of the fetcher that replicates this partition, if this replica is a
     /// follower.
     pub(crate) fn fetcher_key(&self) -> Option<FetcherKey> {
-        let is_in_sync = self.settings.partition_state.isr.contains(&self.settings.broker_id);
-        let key =
-            FetcherKey::new(self.replica.remote_leader()?, self.settings.durability, is_in_sync);
+        let is_in_sync = self.settings.is_in_isr();
+        let key = FetcherKey::new(
+            self.role.replica().remote_leader()?,
+            self.settings.durability,
+            is_in_sync,
+        );
         Some(FetcherKey { via_bucket: is_in_sync && self.settings.replicates_via_bucket, ..key })
-    }
-
-    /// Whether replication to this follower is throttled.
-    pub(crate) fn is_follower_throttled(&self) -> bool {
-        self.settings.follower_throttled
-            && !self.settings.partition_state.isr.contains(&self.settings.broker_id)
     }
 
     /// Whether consumers may fetch from this follower, which requires it to be in the committed
@@ -57,15 +48,15 @@ impl Partition {
     pub(crate) fn serves_follower_fetch(&self) -> bool {
         let Settings { follower_fetch_enabled, partition_state, broker_id, .. } = &self.settings;
         *follower_fetch_enabled
-            && !self.is_truncating()
-            && self.replica.remote_leader().is_some()
+            && !self.role.is_truncating()
+            && self.role.replica().remote_leader().is_some()
             && partition_state.isr.contains(broker_id)
     }
 
     /// Returns the next fetch for this partition, or `None` while it is backing off or waiting for
     /// a flush or truncation. If `max_bytes` is 0, any records in the response are ignored.
     pub(crate) fn next_fetch(&mut self, now: Now, max_bytes: i32) -> Option<PartitionFetch> {
-        let may_fetch = self.replica.fetching()?.may_fetch(now) && !self.must_flush_before_fetch();
+        let may_fetch = self.role.fetching()?.may_fetch(now) && !self.must_flush_before_fetch();
         may_fetch.then(|| PartitionFetch {
             fetch_offset: self.log.state().end(),
             max_bytes,
@@ -82,14 +73,14 @@ impl Partition {
         let requires_flush = match self.fetcher_key().map(|key| key.flush_policy) {
             None | Some(FlushPolicy::NoFlush) => false,
             Some(FlushPolicy::BeforeEachFetch) => true,
-            Some(FlushPolicy::BeforeJoiningIsr) => end >= self.leader_offsets.high_watermark,
+            Some(FlushPolicy::BeforeJoiningIsr) => end >= self.role.leader_offsets().high_watermark,
         };
         requires_flush && self.log.flush_progress().flushed_offset() < end
     }
 
     /// Returns the end of the backoff after a failed fetch, if this follower is backing off.
     pub(crate) fn fetch_backoff_until(&mut self, now: Now) -> Option<Duration> {
-        let follower = self.replica.fetching()?;
+        let follower = self.role.fetching()?;
         (!follower.may_fetch(now)).then(|| follower.next_fetch_at())
     }
 
@@ -103,9 +94,9 @@ impl Partition {
         now: Now,
     ) -> FetchOutcome {
         let is_current = request.fetch_offset == self.log.state().end()
-            && !self.scheduled.write_task
+            && !self.jobs.has_write_task()
             && request.current_leader_epoch == self.settings.partition_state.leader_epoch.0;
-        let Some(follower_state) = self.replica.fetching().filter(|_| is_current) else {
+        let Some(follower_state) = self.role.fetching().filter(|_| is_current) else {
             return FetchOutcome::NoRecords;
         };
         self.last_used_at = now.tick;
@@ -119,7 +110,8 @@ impl Partition {
             follower_state.on_response(&response, self.log.state(), self.log.epochs(), now);
         if action == follower::FollowerAction::Append
             && response.log_start >= 0
-            && self.must_refetch_whole_log(data.high_watermark)
+            && self.readded.must_refetch(self.log.state(), data.high_watermark)
+            && self.settings.log.compact
         {
             action = follower::FollowerAction::ResetLog {
                 at: response.log_start,
@@ -137,10 +129,10 @@ impl Partition {
             }
             follower::FollowerAction::Truncate { .. }
             | follower::FollowerAction::ResetLog { .. }
-                if self.jobs.is_flushing =>
+                if self.jobs.is_flushing() =>
             {
                 // The running flush would record offsets that the truncation removes. Retry later.
-                if let Some(follower_state) = self.replica.fetching() {
+                if let Some(follower_state) = self.role.fetching() {
                     follower_state.on_failure(now);
                 }
                 FetchOutcome::NoRecords
@@ -177,15 +169,17 @@ impl Partition {
                     %error,
                     "cannot append records fetched from the leader"
                 );
-                if let Some(follower_state) = self.replica.fetching() {
+                if let Some(follower_state) = self.role.fetching() {
                     follower_state.on_failure(now);
                 }
                 break;
             }
         }
-        self.leader_offsets.high_watermark = data.high_watermark;
+        self.role.on_leader_response(LeaderOffsets {
+            start: data.log_start_offset,
+            high_watermark: data.high_watermark,
+        });
         self.commit(data.high_watermark);
-        self.leader_offsets.start = data.log_start_offset;
         // Batches before a corrupt one are still written.
         if !self.log.queue().is_empty() { FetchOutcome::Records } else { FetchOutcome::NoRecords }
     }
@@ -193,8 +187,8 @@ impl Partition {
     /// Advances the log start to the leader's, up to the high watermark. The returned job deletes
     /// the segments below it.
     pub(crate) fn follow_leader_start(&mut self) -> Option<RemoveJob> {
-        let is_lagging = self.leader_offsets.start > self.log.state().start();
+        let is_lagging = self.role.leader_offsets().start > self.log.state().start();
         (is_lagging && self.fetcher_key().is_some())
-            .then(|| self.log.advance_start(self.leader_offsets.start))?
+            .then(|| self.log.advance_start(self.role.leader_offsets().start))?
     }
 }

@@ -6,16 +6,20 @@ use std::time::Duration;
 
 use config::Durability;
 use engine::fetch_session::PartitionFetch;
-use engine::replication::held_back::{PARTITION_FALLBACK, Paths};
 use engine::replication::leader::{self, IsrProposal};
 use engine::replication::replica_selector::select_read_replica;
 use engine::replication::traffic::TrafficMeter;
 use engine::replication::via_bucket::{Fallback, Staging};
-use engine::{BrokerId, Now, Offset};
+use engine::{BrokerId, LeaderEpoch, Now, Offset};
 
 use super::{Partition, PartitionUnavailable};
 
 impl Partition {
+    /// Returns the leader epoch if this replica is the active leader.
+    pub(crate) fn active_leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.is_leader().then_some(self.settings.partition_state.leader_epoch)
+    }
+
     /// Returns the offset below which this replica has stored all records: written, or flushed for
     /// `fsync` topics.
     pub(super) fn stored_offset(&self) -> Offset {
@@ -29,14 +33,14 @@ impl Partition {
     /// the log or a follower's progress changes.
     pub(super) fn maybe_advance_high_watermark(&mut self) {
         let stored_offset = self.stored_offset();
-        let Some(progress) = self.replica.progress_mut() else { return };
+        let Some(progress) = self.role.progress_mut() else { return };
         let watermark = progress.high_watermark(stored_offset, self.settings.min_isr());
-        let ack_limit = match self.stop_offset {
+        let ack_limit = match self.acks.is_stopping() {
             // Any replica that has the committed records may lead next.
-            Some(_) => watermark.min(stored_offset),
-            None => progress.leader_ack_limit(stored_offset),
+            true => watermark.min(stored_offset),
+            false => progress.leader_ack_limit(stored_offset),
         };
-        self.acknowledge_local(ack_limit);
+        self.acks.acknowledge_local(ack_limit, self.log.state().start());
         self.commit(watermark);
     }
 
@@ -50,7 +54,7 @@ impl Partition {
         now: Now,
     ) {
         let end = self.log.state().end();
-        if let Some(progress) = self.replica.progress_mut() {
+        if let Some(progress) = self.role.progress_mut() {
             let fetch = leader::FollowerFetch {
                 follower,
                 broker_epoch: epoch,
@@ -76,22 +80,22 @@ impl Partition {
         partition_epoch: i32,
         now: Now,
     ) -> bool {
-        if self.assignment().partition_epoch != partition_epoch || self.is_end_changing() {
+        if self.assignment().partition_epoch != partition_epoch || self.role.is_end_changing() {
             return false;
         }
         // Waiting is pointless if this replica cannot serve the missing records.
-        let is_damaged = self.failure().is_some() || self.replica.corrupt_from().is_some();
+        let is_damaged = self.log.failure().is_some() || self.role.needs_refetch();
         let end = self.log.state().end();
-        let progress = self.replica.progress_mut();
+        let progress = self.role.progress_mut();
         progress.is_none_or(|it| it.prepare_handover(successor, end, now)) || is_damaged
     }
 
     /// Acknowledges only committed records from now on. Returns whether those that were acknowledged earlier are
     /// committed too, or cannot be.
     pub(crate) fn prepare_stop(&mut self) -> bool {
-        self.log.mark_unreplicated(self.leader_ack_end);
+        self.log.mark_unreplicated(self.acks.leader_ack_end());
         let state = self.log.state();
-        let stop_offset = *self.stop_offset.get_or_insert(state.end());
+        let stop_offset = self.acks.begin_stop(state.end());
         let can_commit = self.is_leader() && self.assignment().isr.len() >= self.settings.min_isr();
         !can_commit || state.high_watermark() >= stop_offset
     }
@@ -99,60 +103,40 @@ impl Partition {
     /// Fails the writes that wait for followers, whose fetches a stopping broker no longer reads.
     pub(crate) fn give_up_on_followers(&mut self) {
         if self.assignment().replicas.len() > 1 {
-            self.fail_pending_appends(&PartitionUnavailable::Stopping);
+            self.acks.fail_unavailable(&PartitionUnavailable::Stopping);
         }
-    }
-
-    /// Whether followers in other racks may get new records through the bucket.
-    pub(crate) fn replicates_via_bucket(&self) -> bool {
-        self.settings.replicates_via_bucket
     }
 
     /// Checks that this partition's followers should wait for uploads.
     pub(crate) fn check_staging(&self, now: Now) -> Result<(), Fallback> {
-        if self.stop_offset.is_some()
-            || self.replica.progress().is_some_and(leader::LeaderState::is_handing_over)
+        if self.acks.is_stopping()
+            || self.role.replica().progress().is_some_and(leader::LeaderState::is_handing_over)
         {
             return Err(Fallback::Handover);
         }
         if self.has_held_back_producer(now.tick) { Err(Fallback::Throttled) } else { Ok(()) }
     }
 
-    /// Records a write from a producer that the bucket would hold back.
-    pub(crate) fn on_held_back_producer(&mut self, now: Now) {
-        self.direct_until = now.after(PARTITION_FALLBACK);
-        self.staging = None;
-    }
-
     /// Whether this leader replicates directly for the sake of a producer.
     pub(crate) fn has_held_back_producer(&self, now: Duration) -> bool {
-        now < self.direct_until && self.replicates_via_bucket() && self.is_leader()
-    }
-
-    /// Returns how the records that are committed now were replicated.
-    pub(super) fn replication_paths(&self) -> Paths {
-        Paths {
-            used_bucket: self.staging.is_some(),
-            has_direct_topic: !self.replicates_via_bucket(),
-        }
+        self.via_bucket.is_bypassed(now) && self.settings.replicates_via_bucket && self.is_leader()
     }
 
     /// Returns the staged records, if this replica still leads in their epoch.
     pub(crate) fn staging(&mut self) -> Option<&mut Staging> {
-        let (epoch, is_used) =
-            (self.leader_epoch(), self.is_leader() && self.replicates_via_bucket());
-        self.staging.take_if(|it| !is_used || it.epoch() != epoch);
-        self.staging.as_deref_mut()
+        let epoch = self.active_leader_epoch().filter(|_| self.settings.replicates_via_bucket);
+        self.via_bucket.staging_in(epoch)
     }
 
     /// Starts staging at this offset, or stops it.
     pub(crate) fn set_staging(&mut self, from: Option<Offset>, now: Now) {
-        self.staging = from.map(|from| Box::new(Staging::new(self.leader_epoch(), from, now.tick)));
+        let staging = from.map(|from| Staging::new(self.leader_epoch(), from, now.tick));
+        self.via_bucket.set_staging(staging);
     }
 
     /// Records a write. Catching up is not traffic that leadership would bring.
     pub(crate) fn record_traffic(&mut self, bytes: u64, now: Now) {
-        if self.settings.partition_state.isr.contains(&self.settings.broker_id) {
+        if self.settings.is_in_isr() {
             self.traffic.record(bytes, now.tick);
         }
     }
@@ -161,14 +145,9 @@ impl Partition {
         self.traffic
     }
 
-    /// Whether a follower is in sync.
-    pub(crate) fn is_in_sync(&self, follower: BrokerId) -> bool {
-        self.replica.progress().is_some_and(|progress| progress.is_in_sync(follower))
-    }
-
     /// Whether replication from this leader to `follower` is throttled.
     pub(crate) fn is_leader_throttled(&self, follower: BrokerId) -> bool {
-        self.settings.leader_throttled && !self.is_in_sync(follower)
+        self.settings.leader_throttled && !self.role.is_in_sync(follower)
     }
 
     /// Returns the follower from which a consumer in `rack` should read instead (KIP-392).
@@ -178,7 +157,7 @@ impl Partition {
         offset: Offset,
         rack_of: impl Fn(BrokerId) -> Option<&'r str>,
     ) -> Option<BrokerId> {
-        match self.replica.progress() {
+        match self.role.replica().progress() {
             Some(progress) if self.settings.follower_fetch_enabled => select_read_replica(
                 rack,
                 self.settings.broker_id,
@@ -190,15 +169,6 @@ impl Partition {
         }
     }
 
-    /// Whether this replica leads and its high watermark is known to be at least as high as any
-    /// that earlier leaders reported (KIP-207).
-    pub(crate) fn is_watermark_current(&self) -> bool {
-        match self.replica.progress() {
-            Some(progress) => progress.is_high_watermark_known(),
-            None => false,
-        }
-    }
-
     /// Returns an ISR change to propose, if one is due and none is in flight.
     pub(crate) fn isr_proposal(
         &mut self,
@@ -207,7 +177,7 @@ impl Partition {
         may_join: &dyn Fn(BrokerId) -> bool,
     ) -> Option<IsrProposal> {
         let end = self.log.state().end();
-        let progress = self.replica.progress_mut()?;
+        let progress = self.role.progress_mut()?;
         let was_waiting = progress.has_joining_follower();
         let proposal = progress.propose_isr(end, now, lag_max, may_join);
         if progress.expire_handover(now) || (was_waiting && !progress.has_joining_follower()) {
@@ -219,7 +189,7 @@ impl Partition {
 
     /// Handles the controller's response to the ISR proposal.
     pub(crate) fn on_proposal_response(&mut self, accepted: bool) {
-        if let Some(progress) = self.replica.progress_mut() {
+        if let Some(progress) = self.role.progress_mut() {
             progress.on_proposal_response(accepted);
             self.maybe_advance_high_watermark();
         }
@@ -227,14 +197,14 @@ impl Partition {
 
     /// Handles an ISR proposal whose outcome is unknown. It will be sent again.
     pub(crate) fn on_proposal_outcome_unknown(&mut self) {
-        if let Some(progress) = self.replica.progress_mut() {
+        if let Some(progress) = self.role.progress_mut() {
             progress.on_proposal_outcome_unknown();
         }
     }
 
     /// Whether this leader knows that the log of every in-sync replica starts at or after `to`.
     pub(crate) fn isr_log_start_reached(&self, to: Offset) -> bool {
-        match self.replica.progress() {
+        match self.role.replica().progress() {
             Some(progress) => self.log.state().start() >= to && progress.all_start_at_or_after(to),
             None => false,
         }

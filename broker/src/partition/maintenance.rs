@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use engine::{Now, Offset};
-use storage::{CompactJob, RemoveJob, SegmentReplacement, SizeSearch};
+use storage::{CompactJob, RemoveJob, SegmentReplacement};
 
-use super::Partition;
+use super::{Partition, WorkList};
 
 /// The size of a log that this broker leads, and the lag of its followers.
 pub(crate) struct LeaderStats {
@@ -18,7 +18,7 @@ pub(crate) struct LeaderStats {
 impl Partition {
     /// Returns the log size and follower lag, or `None` if this replica is not the leader.
     pub(crate) fn leader_stats(&self) -> Option<LeaderStats> {
-        let replica_lag = self.replica.progress()?.lag(self.log.state().end());
+        let replica_lag = self.role.replica().progress()?.lag(self.log.state().end());
         Some(LeaderStats {
             bytes: self.log.segments().size_bytes(),
             segments: self.log.segments().len(),
@@ -26,34 +26,14 @@ impl Partition {
         })
     }
 
-    /// The bytes on local disk.
-    pub(crate) fn size_bytes(&self) -> u64 {
-        self.log.segments().size_bytes()
-    }
-
-    /// Returns a job that measures the bytes on local disk from an offset on.
-    pub(crate) fn search_size(&self, from: Offset) -> Option<SizeSearch> {
-        self.log.segments().search_size(from)
-    }
-
-    /// Makes the next write start a new segment.
-    pub(crate) fn request_roll(&mut self) {
-        self.log.segments_mut().request_roll();
-    }
-
-    /// Whether the active segment must be rolled so that retention can delete it.
-    pub(crate) fn has_expired(&self, now: Now) -> bool {
-        self.log.all_segments_expired(now)
-    }
-
     /// Expires idle producers and applies retention. The job deletes the files.
     pub(crate) fn apply_retention(&mut self, now: Now) -> Option<RemoveJob> {
         let expiration_ms = self.log.config().producer_id_expiration_ms;
         self.log.producer_state_mut().expire(expiration_ms, now);
-        self.is_confirmation_due = true;
+        self.remote_check.request_confirmation();
         let removal = self.log.apply_retention(now);
         if removal.is_some() {
-            self.wake_all();
+            self.readers.wake_all();
         }
         removal
     }
@@ -61,43 +41,30 @@ impl Partition {
     /// Moves the log start offset forward. The job deletes the segments below it.
     pub(crate) fn advance_start(&mut self, to: Offset) -> Option<RemoveJob> {
         let removal = self.log.advance_start(to);
-        self.wake_all();
+        self.readers.wake_all();
         removal
-    }
-
-    /// Whether a producer snapshot waits for the next flush.
-    pub(crate) fn has_unwritten_snapshots(&self) -> bool {
-        self.log.producer_state().has_pending_snapshots()
-    }
-
-    /// How long the files of a deleted segment stay, so that reads in progress can finish.
-    pub(crate) fn delete_delay(&self) -> Duration {
-        self.settings.delete_delay
     }
 
     /// Registers a job that deletes segments, and excludes any files that the log has started to
     /// use again. Returns `None` if the partition is closed. Otherwise, the caller must call
-    /// [`Self::file_job_ended`] afterwards.
+    /// [`super::Jobs::end_file_job`] afterwards.
     pub(crate) fn begin_removal(&mut self, job: RemoveJob) -> Option<RemoveJob> {
-        self.begin_file_job().then(|| job.excluding_live_segments(&self.log))
+        if !self.is_attached() {
+            return None;
+        }
+        self.jobs.begin_file_job();
+        Some(job.excluding_live_segments(&self.log))
     }
 
     /// Registers the next step of a compaction. Returns `false` if the compaction was interrupted
-    /// or the partition is closed. Otherwise, the caller must call [`Self::file_job_ended`]
+    /// or the partition is closed. Otherwise, the caller must call [`super::Jobs::end_file_job`]
     /// afterwards.
     pub(crate) fn begin_compaction_step(&mut self, job: &CompactJob) -> bool {
-        self.log.compaction().is_active(job) && self.begin_file_job()
-    }
-
-    fn begin_file_job(&mut self) -> bool {
-        self.jobs.removal_jobs += u32::from(self.is_attached());
-        self.is_attached()
-    }
-
-    /// Reports the end of a removal or a compaction step, whether or not it succeeded.
-    pub(crate) fn file_job_ended(&mut self) {
-        self.jobs.removal_jobs -= 1;
-        self.jobs.done.notify_waiters();
+        let may_run = self.log.compaction().is_active(job) && self.is_attached();
+        if may_run {
+            self.jobs.begin_file_job();
+        }
+        may_run
     }
 
     /// Whether the active segment has reached `max.compaction.lag.ms`.
@@ -130,31 +97,27 @@ impl Partition {
         self.log.compaction_mut().finish(job);
     }
 
-    /// The size of the tail cache, which holds the most recently appended batches.
-    pub(crate) fn tail_bytes(&self) -> usize {
-        self.log.tail().bytes()
-    }
-
-    /// Shrinks the tail cache to at most `keep` bytes, and returns the bytes freed.
-    pub(crate) fn trim_tail(&mut self, keep: usize) -> usize {
-        self.log.tail_mut().trim(keep)
-    }
-
     /// Expires the cached results of batch verification. A batch counts as verified until the
     /// second call after it was written or read.
     pub(crate) fn expire_read_caches(&mut self) {
         self.log.expire_read_caches();
     }
 
-    /// Closes the files that have no unflushed data.
-    pub(crate) fn release_files(&mut self) {
-        self.log.segments_mut().release_files();
+    /// Stops counting the partition against the open-file limit if it has no open file. Returns whether it still counts.
+    pub(crate) fn refresh_open_files(&mut self) -> bool {
+        let has_open_files = self.log.open_files() > 0;
+        if has_open_files {
+            self.work_lists.insert(WorkList::OpenFiles);
+        } else {
+            self.work_lists.remove(WorkList::OpenFiles);
+        }
+        has_open_files
     }
 
     /// Closes the partition's files if it has been unused for `idle_timeout`.
     pub(crate) fn close_files_if_idle(&mut self, now: Now, idle_timeout: Duration) {
-        if !self.scheduled.write
-            && !self.jobs.is_flushing
+        if !self.work_lists.contains(WorkList::Write)
+            && !self.jobs.is_flushing()
             && now.tick.saturating_sub(self.last_used_at) >= idle_timeout
         {
             self.log.segments_mut().release_files();

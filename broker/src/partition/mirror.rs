@@ -44,10 +44,6 @@ impl MirrorRole {
 }
 
 impl Partition {
-    pub(crate) fn mirror_role(&self) -> &MirrorRole {
-        &self.settings.mirror
-    }
-
     /// Returns the truncation that a repair has ordered, if the log is from before it and too long.
     pub(super) fn due_rewind(&self) -> Option<Truncation> {
         let rewind = self.settings.rewind?;
@@ -64,7 +60,7 @@ impl Partition {
 
     /// Returns a marker for each open transaction of the chosen producers.
     pub(crate) fn abort_markers(&self, now: Now, is_chosen: impl Fn(i64) -> bool) -> Vec<BytesMut> {
-        let producers = self.producers();
+        let producers = self.log.producers();
         let marker = |(_, id)| {
             let producer = producers.get(id).filter(|_| is_chosen(id))?;
             let marker = EndMarker {

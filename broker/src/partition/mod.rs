@@ -6,8 +6,18 @@
 //! stored by the whole ISR ──► committed ──► producers are acknowledged, fetches are woken
 //! ```
 //!
-//! The engine's [`Replica`] decides what the partition may do, and [`storage::PartitionLog`] stores the records. All fields
-//! are private to this module (ADR 0034). Requests use `append`, `read`, `offsets` and `watch`.
+//! A [`Partition`] coordinates these parts. Other modules may read them, but only this one changes the log's records or
+//! the role (ADR 0034). Requests use `append`, `read`, `offsets` and [`Readers::watch`].
+//!
+//! | Part | Holds |
+//! | --- | --- |
+//! | [`PartitionLog`] | The records |
+//! | [`Settings`] | The topic's settings and the assignment |
+//! | [`Role`] | The engine's state machine, which decides what the partition may do |
+//! | [`PendingAcks`], [`Readers`] | The producers and the fetches that wait |
+//! | [`Jobs`], [`WorkLists`] | The work that is running or scheduled |
+//! | [`RemoteCheck`], [`Readded`] | Reasons not to trust the local log |
+//! | [`ViaBucket`] | The records that are staged for followers |
 
 mod append;
 mod corruption;
@@ -19,37 +29,39 @@ mod follower;
 mod leader;
 mod maintenance;
 mod mirror;
+mod parts;
 mod read;
-mod readded;
-mod reclaim;
-mod scheduling;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod tier;
 mod truncation;
+mod uploads;
 mod wait;
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::log::LogConfig;
-use engine::replication::replica::{Event, Facts, Replica, State};
+use engine::replication::replica::{Event, Facts, State};
+use engine::replication::traffic::TrafficMeter;
 use engine::{LeaderEpoch, Now, Offset, TopicPartition};
 use storage::PartitionLog;
+use storage::partition_log::{SegmentList, TailCache};
 
-use self::append::PendingAck;
-use self::follower::LeaderOffsets;
-use self::wait::UncommittedWrites;
+use self::parts::acks::PendingAcks;
+use self::parts::jobs::Jobs;
+use self::parts::readded::Readded;
+use self::parts::readers::Readers;
+use self::parts::remote_check::RemoteCheck;
+use self::parts::role::Role;
+use self::parts::via_bucket::ViaBucket;
+use self::parts::work_lists::WorkLists;
 use crate::ids::PartitionId;
 
-#[cfg(test)]
-pub(crate) use self::append::AppendResult;
-pub(crate) use self::append::{Acks, AppendOutcome, FlushSchedule};
-pub(crate) use self::dirty_partitions::{ConsumerSessions, DirtyPartitions, FollowerSessions};
+pub(crate) use self::append::FlushSchedule;
+pub(crate) use self::dirty_partitions::DirtyPartitions;
 pub(crate) use self::error::{AppendRejection, PartitionUnavailable};
 pub(crate) use self::fetcher_key::{FetcherKey, FlushPolicy};
 pub(crate) use self::flush::{
@@ -58,10 +70,13 @@ pub(crate) use self::flush::{
 };
 pub(crate) use self::follower::FetchOutcome;
 pub(crate) use self::mirror::MirrorRole;
+#[cfg(test)]
+pub(crate) use self::parts::acks::AppendResult;
+pub(crate) use self::parts::acks::{Acks, AppendOutcome};
+pub(crate) use self::parts::work_lists::WorkList;
 pub(crate) use self::read::{FetchIsolation, Location};
-pub(crate) use self::reclaim::TieredReplica;
 pub(crate) use self::settings::Settings;
-pub(crate) use self::tier::UploadBacklog;
+pub(crate) use self::uploads::{TieredReplica, UploadBacklog};
 pub(crate) use self::wait::{FetchWait, FetchWaiters};
 
 /// A partition, shared by the tasks of its shard. Never borrowed across an await.
@@ -72,41 +87,17 @@ pub(crate) struct Partition {
     id: PartitionId,
     log: PartitionLog,
     settings: Settings,
-    replica: Replica,
-    /// Producers that wait for the whole ISR.
-    isr_acks: VecDeque<PendingAck>,
-    /// Producers that wait only for this replica.
-    leader_acks: VecDeque<PendingAck>,
-    /// Consumer fetches that wait for records.
-    consumer_waiters: FetchWaiters,
-    /// Followers without a fetch session that wait for records.
-    follower_waiters: FetchWaiters,
-    /// The fetch sessions of followers.
-    follower_sessions: FollowerSessions,
-    consumer_sessions: ConsumerSessions,
-    /// The sizes of uncommitted writes. They count towards the `min_bytes` of waiting consumer
-    /// fetches once the high watermark passes them.
-    uncommitted: UncommittedWrites,
-    leader_offsets: LeaderOffsets,
-    remote_check: tier::RemoteCheck,
+    role: Role,
+    acks: PendingAcks,
+    readers: Readers,
+    jobs: Jobs,
+    work_lists: WorkLists,
+    remote_check: RemoteCheck,
+    readded: Readded,
+    via_bucket: ViaBucket,
     /// The newest segment with a corrupt batch, if there is no other replica to copy it from.
     corrupt_segment: Option<Offset>,
-    /// Whether this replica may have been removed from the assignment and added again since its log
-    /// was written.
-    may_be_readded: bool,
-    /// The records that this leader has uploaded for its followers.
-    staging: Option<Box<engine::replication::via_bucket::Staging>>,
-    /// Until when the bucket is bypassed for a producer that it would hold back.
-    direct_until: Duration,
-    /// The log end offset when the broker began to stop.
-    stop_offset: Option<Offset>,
-    /// The end of the last append that this replica acknowledged without waiting for the ISR.
-    leader_ack_end: Offset,
-    /// Whether retention has run since the bucket was last asked for the objects of expired local copies.
-    is_confirmation_due: bool,
-    traffic: engine::replication::traffic::TrafficMeter,
-    jobs: flush::Jobs,
-    scheduled: scheduling::Scheduled,
+    traffic: TrafficMeter,
     /// The index of the topic's metric counters.
     metrics_index: usize,
     /// Monotonic time of the last append or read.
@@ -117,36 +108,23 @@ impl Partition {
     pub(crate) fn new(id: PartitionId, log: PartitionLog, settings: Settings, now: Now) -> Self {
         let mut partition = Self {
             id,
-            replica: Replica::new(settings.broker_id),
-            isr_acks: VecDeque::new(),
-            leader_acks: VecDeque::new(),
-            consumer_waiters: FetchWaiters::default(),
-            follower_waiters: FetchWaiters::default(),
-            follower_sessions: FollowerSessions::default(),
-            consumer_sessions: ConsumerSessions::default(),
-            uncommitted: UncommittedWrites::new(log.state().end()),
-            leader_offsets: LeaderOffsets::default(),
-            remote_check: tier::RemoteCheck::default(),
+            role: Role::new(settings.broker_id),
+            acks: PendingAcks::default(),
+            readers: Readers::new(id, log.state().end()),
+            jobs: Jobs::default(),
+            work_lists: WorkLists::default(),
+            remote_check: RemoteCheck::default(),
+            readded: Readded::default(),
+            via_bucket: ViaBucket::default(),
             corrupt_segment: None,
-            may_be_readded: false,
-            staging: None,
-            direct_until: Duration::ZERO,
-            stop_offset: None,
-            leader_ack_end: 0,
-            is_confirmation_due: false,
-            traffic: engine::replication::traffic::TrafficMeter::default(),
-            jobs: flush::Jobs::default(),
-            scheduled: scheduling::Scheduled::default(),
+            traffic: TrafficMeter::default(),
             metrics_index: 0,
             last_used_at: now.tick,
             log,
             settings,
         };
-        partition.log.tiering_mut().set_remote_state(partition.settings.tier.as_ref());
         partition.log.tiering_mut().set_confirmed_end(0);
-        partition.apply_journal_limit();
-        partition.check_readded(None);
-        partition.step_from(Event::Assigned, None);
+        partition.apply_settings(None);
         partition
     }
 
@@ -158,14 +136,51 @@ impl Partition {
         &self.settings.name
     }
 
-    /// The name of the directory and of the entries in the checkpoint files.
-    pub(crate) fn log_name(&self) -> &TopicPartition {
-        self.log.dir().partition()
+    pub(crate) fn log(&self) -> &PartitionLog {
+        &self.log
     }
 
-    /// Whether the topic is deleted but kept.
-    pub(crate) fn is_hidden(&self) -> bool {
-        self.settings.is_hidden
+    /// The settings in the metadata that was applied last.
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    pub(crate) fn role(&self) -> &Role {
+        &self.role
+    }
+
+    pub(crate) fn jobs(&self) -> &Jobs {
+        &self.jobs
+    }
+
+    pub(crate) fn jobs_mut(&mut self) -> &mut Jobs {
+        &mut self.jobs
+    }
+
+    pub(crate) fn work_lists_mut(&mut self) -> &mut WorkLists {
+        &mut self.work_lists
+    }
+
+    pub(crate) fn readers_mut(&mut self) -> &mut Readers {
+        &mut self.readers
+    }
+
+    pub(crate) fn remote_check_mut(&mut self) -> &mut RemoteCheck {
+        &mut self.remote_check
+    }
+
+    pub(crate) fn via_bucket_mut(&mut self) -> &mut ViaBucket {
+        &mut self.via_bucket
+    }
+
+    /// The log's segments, to close their files or to request a roll.
+    pub(crate) fn segments_mut(&mut self) -> &mut SegmentList {
+        self.log.segments_mut()
+    }
+
+    /// The log's tail cache, to shrink it.
+    pub(crate) fn tail_mut(&mut self) -> &mut TailCache {
+        self.log.tail_mut()
     }
 
     /// The leader, ISR and replicas in the metadata that was applied last.
@@ -175,20 +190,6 @@ impl Partition {
 
     pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
         self.settings.partition_state.leader_epoch
-    }
-
-    pub(crate) fn log_config(&self) -> &Arc<LogConfig> {
-        &self.settings.log
-    }
-
-    /// Whether the cluster is a read-only copy of another cluster's bucket.
-    pub(crate) fn is_read_only(&self) -> bool {
-        self.settings.is_read_only
-    }
-
-    /// The error that took the log offline, if any.
-    pub(crate) fn failure(&self) -> Option<&str> {
-        self.log.failure()
     }
 
     /// The index of the topic's metric counters.
@@ -201,27 +202,12 @@ impl Partition {
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.replica.progress().is_some()
+        self.role.replica().progress().is_some()
     }
 
     /// Whether the partition is still open, that is, [`Self::detach_log`] has not been called.
     pub(crate) fn is_attached(&self) -> bool {
-        !matches!(self.replica.state(), State::Closed)
-    }
-
-    /// Whether a write that started before the last leader or follower transition is still running.
-    pub(crate) fn is_finishing_write(&self) -> bool {
-        matches!(self.replica.state(), State::FinishingWrite)
-    }
-
-    /// Whether the log end offset may still change because of a truncation, or a write that started
-    /// before the last leader or follower transition.
-    pub(crate) fn is_end_changing(&self) -> bool {
-        self.replica.is_end_changing()
-    }
-
-    pub(crate) fn has_settings(&self, settings: &Settings) -> bool {
-        self.settings == *settings
+        !matches!(self.role.replica().state(), State::Closed)
     }
 
     /// Applies new settings and the role that they assign.
@@ -230,15 +216,21 @@ impl Partition {
             self.log.set_config(Arc::clone(&settings.log));
         }
         let previous = std::mem::replace(&mut self.settings, settings);
-        self.log.tiering_mut().set_remote_state(self.settings.tier.as_ref());
-        self.apply_journal_limit();
-        self.check_readded(Some(&previous.partition_state));
-        self.step_from(Event::Assigned, Some(&previous));
+        self.apply_settings(Some(&previous));
         if self.is_leader() {
             // Re-evaluate followers that left the ISR.
-            self.follower_sessions.notify(self.id, true);
+            self.readers.notify_followers(true);
             self.maybe_advance_high_watermark();
         }
+    }
+
+    /// Passes the settings on to the parts. `previous` holds those that they have replaced.
+    fn apply_settings(&mut self, previous: Option<&Settings>) {
+        self.log.tiering_mut().set_remote_state(self.settings.tier.as_ref());
+        self.log.write_policy_mut().set_journal_limit(self.settings.journal_bytes_max());
+        let previous_assignment = previous.map(|it| &it.partition_state);
+        self.readded.on_assigned(&self.settings, previous_assignment, self.log.state());
+        self.step_from(Event::Assigned, previous);
     }
 
     /// Closes the partition and returns its log, to be closed or deleted. Waiting requests fail with `reason`.
@@ -249,11 +241,11 @@ impl Partition {
         reason: &PartitionUnavailable,
     ) -> PartitionLog {
         self.step(Event::Close);
-        self.log.mark_unreplicated(self.leader_ack_end);
-        self.fail_pending_appends(reason);
-        self.wake_all();
+        self.log.mark_unreplicated(self.acks.leader_ack_end());
+        self.acks.fail_unavailable(reason);
+        self.readers.wake_all();
         // A running flush no longer matters to the tasks that wait for it.
-        self.jobs.done.notify_waiters();
+        self.jobs.done().notify_waiters();
         std::mem::replace(&mut self.log, placeholder)
     }
 
@@ -276,13 +268,17 @@ impl Partition {
             is_writing: self.log.queue().has_write_job(),
             has_failed: self.log.failure().is_some(),
             rewind: self.due_rewind(),
-            may_lack_remote: self.may_lack_remote_data(before),
+            may_lack_remote: self.remote_check.may_lack_remote_data(
+                &self.settings,
+                &self.log,
+                before,
+            ),
         };
-        let effects = self.replica.step(event, &facts);
+        let effects = self.role.step(event, &facts);
         if effects.discard_appends {
             self.log.discard_unsubmitted();
             // The next leader may still commit them, so this error must be one that clients retry.
-            self.fail_pending_appends(&PartitionUnavailable::NotLeader);
+            self.acks.fail_unavailable(&PartitionUnavailable::NotLeader);
         }
         if effects.begin_epoch {
             // A consumer may ask where the epoch starts even if it has no records (KIP-320).
@@ -290,9 +286,7 @@ impl Partition {
             self.log.epoch_cache_mut().assign(epoch, end);
         }
         if effects.role_changed {
-            // After an unclean election, the new leader's log may end below the previous high watermark.
-            self.leader_offsets = LeaderOffsets::default();
-            self.remote_check.reset = None;
+            self.remote_check.take_reset();
             if let Some(from) = self.future_epoch_offset() {
                 tracing::error!(
                     partition = %self.name(),
@@ -301,7 +295,7 @@ impl Partition {
                 );
                 self.mark_corrupt(from);
             }
-            self.wake_all();
+            self.readers.wake_all();
         }
     }
 }

@@ -1,15 +1,12 @@
-//! The read path of a partition: its offsets, where its records are, and waiting for more.
+//! The read path of a partition: its offsets, and where its records are.
 
-use std::sync::Arc;
-
-use engine::log::{Epochs, Producers};
 use engine::tier::ManifestPointer;
-use engine::{LeaderEpoch, Now, Offset};
+use engine::{Now, Offset};
 use storage::{
     AbortedSearch, FileRead, ReadError, ReadRequest, ReadSource, TimestampQuery, TimestampSearch,
 };
 
-use super::{DirtyPartitions, FetchWait, Partition};
+use super::Partition;
 
 /// The offsets of a log at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,57 +133,5 @@ impl Partition {
     ) -> (TimestampSearch, Option<ManifestPointer>) {
         let has_remote = self.log.state().start() < self.log.local_start();
         (self.log.search_timestamp(query), self.settings.tier.filter(|_| has_remote))
-    }
-
-    /// Registers a waiting fetch, which is notified of the bytes that become readable with this
-    /// isolation. `slot` is this partition's index in the fetch.
-    pub(crate) fn watch(&mut self, isolation: FetchIsolation, wait: &Arc<FetchWait>, slot: usize) {
-        match isolation {
-            FetchIsolation::HighWatermark | FetchIsolation::TxnCommitted => {
-                self.consumer_waiters.watch_slot(wait, slot);
-            }
-            FetchIsolation::LogEnd | FetchIsolation::Replay => {
-                self.follower_waiters.watch_slot(wait, slot);
-            }
-        }
-    }
-
-    /// Subscribes a follower's fetch session to all later changes of this partition.
-    pub(crate) fn watch_session(&mut self, session: &Arc<DirtyPartitions>) {
-        self.follower_sessions.add(session);
-    }
-
-    /// Subscribes a consumer's fetch session to the next changes of this partition.
-    pub(crate) fn watch_consumer_session(&mut self, session: &Arc<DirtyPartitions>) {
-        self.consumer_sessions.add(session);
-    }
-
-    /// Credits newly readable bytes to waiting consumers. If their number is unknown, each reads again.
-    pub(super) fn notify_consumers(&mut self, bytes: Option<usize>) {
-        match bytes {
-            Some(bytes) => self.consumer_waiters.add_available_bytes(bytes),
-            None => self.consumer_waiters.wake_all(),
-        }
-        self.consumer_sessions.notify(self.id, bytes);
-    }
-
-    /// Wakes all waiting fetches, after a change other than an append.
-    pub(crate) fn wake_all(&mut self) {
-        self.notify_consumers(None);
-        self.follower_waiters.wake_all();
-        self.follower_sessions.notify(self.id, true);
-    }
-
-    pub(crate) fn producers(&self) -> &Producers {
-        self.log.producers()
-    }
-
-    pub(crate) fn epochs(&self) -> &Epochs {
-        self.log.epochs()
-    }
-
-    /// The latest epoch up to `epoch` that the log has, and its end offset.
-    pub(crate) fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        self.log.end_offset_for_epoch(epoch)
     }
 }

@@ -1,13 +1,20 @@
 //! The settings and the assignment that a partition runs with.
 
-use super::MirrorRole;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::Durability;
 use engine::log::LogConfig;
+use engine::metadata::is_internal;
 use engine::tier::ManifestPointer;
 use engine::{BrokerId, TopicPartition};
+
+use super::{Acks, AppendRejection, MirrorRole};
+
+/// A log bypasses the journal if it gets this much between two syncs. On a cloud disk, writing more than that twice
+/// costs more than the requests of a flush. Periodic flushes need fewer, because they run together.
+const JOURNAL_FSYNC_BYTES_MAX: usize = 256 << 10;
+const JOURNAL_REPLICATED_BYTES_MAX: usize = 64 << 10;
 
 /// A partition's configuration, resolved from its topic's settings and metadata.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,5 +68,58 @@ impl Settings {
     pub(super) fn min_isr(&self) -> usize {
         self.partition_state
             .effective_min_isr(usize::try_from(self.min_insync_replicas).unwrap_or(0))
+    }
+
+    /// Whether this replica is in the committed ISR.
+    pub(super) fn is_in_isr(&self) -> bool {
+        self.partition_state.isr.contains(&self.broker_id)
+    }
+
+    /// Returns how much the log may get between two syncs, and still use the journal.
+    pub(super) fn journal_bytes_max(&self) -> usize {
+        match self.durability {
+            Durability::Fsync => JOURNAL_FSYNC_BYTES_MAX,
+            Durability::Replicated => JOURNAL_REPLICATED_BYTES_MAX,
+        }
+    }
+
+    /// Rejects an `acks=all` append if the ISR is smaller than `min.insync.replicas`.
+    pub(crate) fn check_min_isr(&self, acks: Acks) -> Result<(), AppendRejection> {
+        let (in_sync, min_isr) = (self.partition_state.isr.len(), self.min_insync_replicas);
+        match acks {
+            Acks::All if in_sync < self.min_isr() => {
+                Err(AppendRejection::NotEnoughReplicas { in_sync, min_isr })
+            }
+            Acks::All | Acks::Leader => Ok(()),
+        }
+    }
+
+    /// Whether remote storage has segments of this partition, or may get some.
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.tier.is_some() || self.log.tiering.is_some()
+    }
+
+    /// Whether the leader uploads segments.
+    pub(super) fn is_upload_enabled(&self) -> bool {
+        self.log.tiering.is_some_and(|tiering| tiering.copy_enabled) && !self.is_read_only
+    }
+
+    /// Whether uploaded segments may be deleted early. Once uploads are disabled, the bucket's copy
+    /// may be deleted with the local one. Coordinators must be able to load without the bucket.
+    pub(super) fn is_reclaimable(&self) -> bool {
+        self.is_upload_enabled() && !is_internal(&self.name.topic)
+    }
+
+    /// Whether replication to this follower is throttled.
+    pub(crate) fn is_follower_throttled(&self) -> bool {
+        self.follower_throttled && !self.is_in_isr()
+    }
+
+    /// Whether to ask the controller to remove this corrupt replica from the ISR or the eligible
+    /// leader replicas (ELR). A leader stays while no other in-sync replica could take over.
+    pub(crate) fn should_resign(&self) -> bool {
+        let partition_state = &self.partition_state;
+        partition_state.relies_on(self.broker_id)
+            && (partition_state.leader != Some(self.broker_id) || partition_state.isr.len() > 1)
     }
 }

@@ -82,7 +82,7 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
 }
 
 fn start_truncation(partition: &mut Partition) -> Option<storage::TruncateJob> {
-    partition.start_truncation(partition.planned_truncation()?)
+    partition.start_truncation(partition.role.planned_truncation()?)
 }
 
 /// Returns a one-record batch as stored by the leader.

@@ -12,11 +12,6 @@ impl Partition {
         self.step(Event::PlanTruncation(Truncation { leader_epoch, to, kind, is_committed }));
     }
 
-    /// Returns the planned truncation, if any. It starts once the checkpoint files allow it.
-    pub(crate) fn planned_truncation(&self) -> Option<Truncation> {
-        if let State::TruncationPlanned(plan) = self.replica.state() { Some(*plan) } else { None }
-    }
-
     /// Returns the offset from which a truncation removes records that may have been acknowledged, and that the
     /// leader may lack.
     pub(crate) fn first_offset_to_keep(&self, plan: Truncation) -> Option<Offset> {
@@ -37,7 +32,7 @@ impl Partition {
             return Some(plan.to);
         }
         if let Some(from) =
-            self.remote_check.keep_from.filter(|_| plan.kind == TruncationKind::ToRemoteEnd)
+            self.remote_check.keep_from().filter(|_| plan.kind == TruncationKind::ToRemoteEnd)
         {
             return Some(lost_from.unwrap_or(from).min(from));
         }
@@ -45,11 +40,6 @@ impl Partition {
         let lost_from = lost_from?;
         let from = if plan.kind == TruncationKind::Suffix { plan.to } else { lost_from };
         (from.max(state.start()) < state.end()).then_some(from)
-    }
-
-    /// Whether a truncation job is running.
-    pub(crate) fn is_truncating(&self) -> bool {
-        matches!(self.replica.state(), State::Truncating(_))
     }
 
     /// Whether a stored checkpoint stays valid during a truncation. This requires that some local
@@ -63,10 +53,10 @@ impl Partition {
 
     /// Starts a truncation unless it is obsolete. The checkpoints must allow it, and no job may be running.
     pub(crate) fn start_truncation(&mut self, plan: Truncation) -> Option<TruncateJob> {
-        self.planned_truncation().filter(|own| *own == plan)?;
+        self.role.planned_truncation().filter(|own| *own == plan)?;
         self.step(Event::StartTruncation(plan));
-        let remote_end = self.remote_check.reset.take();
-        if !self.is_truncating() {
+        let remote_end = self.remote_check.take_reset();
+        if !self.role.is_truncating() {
             return None;
         }
         let kind = match plan.kind {
@@ -77,28 +67,29 @@ impl Partition {
                 storage::Truncation::StartAt(plan.to)
             }
             TruncationKind::ToRemoteEnd => {
-                storage::Truncation::ResetToRemoteEnd(*remote_end.expect("it is set with the plan"))
+                storage::Truncation::ResetToRemoteEnd(remote_end.expect("it is set with the plan"))
             }
         };
-        assert!(!self.jobs.is_flushing, "a flush would record offsets that are being removed");
-        // Other tasks wait for this job as they do for a flush.
-        self.jobs.is_flushing = true;
+        // A flush would record offsets that are being removed. Other tasks wait for this job as they do for a flush.
+        self.jobs.begin_flush();
         self.log.discard_queued();
         Some(self.log.truncate_job(kind))
     }
 
     pub(crate) fn complete_truncation(&mut self, outcome: TruncateOutcome) {
-        self.jobs.flush_ended();
+        self.jobs.end_flush();
         // The partition may have been closed during the job.
-        let State::Truncating(plan) = *self.replica.state() else { return };
+        let State::Truncating(plan) = *self.role.replica().state() else { return };
         let (previous_end, watermark) = (self.log.state().end(), self.log.state().high_watermark());
         if let Err(error) = self.log.complete_truncation(outcome) {
             tracing::error!(partition = %self.name(), %error, "cannot truncate the log");
             return self.step(Event::TruncationFailed);
         }
         let to = self.log.state().end();
-        self.leader_ack_end = self.leader_ack_end.min(to);
-        self.may_be_readded &= !plan.is_full();
+        self.acks.on_truncated(to);
+        if plan.is_full() {
+            self.readded.on_log_discarded();
+        }
         if plan.kind == TruncationKind::ToRemoteEnd {
             tracing::info!(
                 partition = %self.name(), from = previous_end, to,
@@ -121,7 +112,7 @@ impl Partition {
 
     /// The offsets to store in the checkpoint files. They are lowered while a truncation is planned or running.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
-        match self.replica.state() {
+        match self.role.replica().state() {
             State::TruncationPlanned(plan) | State::Truncating(plan) if plan.is_full() => {
                 self.log.checkpoint_before_start_at(plan.to)
             }
@@ -130,11 +121,6 @@ impl Partition {
             }
             _ => self.log.checkpoint(),
         }
-    }
-
-    /// Whether `plan` gave the log a new start offset that the checkpoint files have yet to record.
-    pub(crate) fn needs_checkpoint(&self, plan: Truncation) -> bool {
-        *self.replica.state() == State::Checkpointing(plan)
     }
 
     /// Reports that the checkpoint files record the result of `plan`.

@@ -98,7 +98,7 @@ impl Log {
                 let offsets = partition.offsets();
                 let start = from.offset.max(offsets.start);
                 if (offsets.high_watermark..offsets.end).contains(&start) {
-                    partition.watch(FetchIsolation::HighWatermark, &watcher, 0);
+                    partition.readers_mut().watch(FetchIsolation::HighWatermark, &watcher, 0);
                     return Ok(None);
                 }
                 Ok(Some((start, offsets.end)))
@@ -147,7 +147,7 @@ impl Log {
         }
         let (id, batch) = (end.partition(), builder.finish());
         let started = self.replicas.on_owner(id, move |replicas| {
-            if end.on_leader(replicas)?.borrow().next_offset() != end.offset {
+            if end.on_leader(replicas)?.borrow().log().queued_end() != end.offset {
                 return Err("another change came first".to_owned());
             }
             Ok(replicas.append_internal(id, batch))

@@ -126,8 +126,8 @@ impl ReplicaManager {
             self.delete(id, &PartitionUnavailable::NotLeader);
             return;
         };
-        if !partition.borrow().has_settings(&settings) {
-            let pointer_changed = settings.tier != partition.borrow().tier();
+        if *partition.borrow().settings() != settings {
+            let pointer_changed = settings.tier != partition.borrow().settings().tier;
             partition.borrow_mut().configure(settings);
             self.announce_change(partition);
             if pointer_changed {
@@ -199,11 +199,12 @@ impl ReplicaManager {
         let suffix = self.node.world.rng.next_u64("deleted-folder");
         let listener =
             self.listener.upgrade().filter(|_| *reason == PartitionUnavailable::NotLeader);
-        let has_last_copy =
-            listener.map(|it| it.has_bucket_lost(id, partition.borrow().uploaded_local_offsets()));
+        let has_last_copy = listener.map(|it| {
+            it.has_bucket_lost(id, partition.borrow().uploads().uploaded_local_offsets())
+        });
         let (job, name) = {
             let mut partition = partition.borrow_mut();
-            let name = partition.log_name().clone();
+            let name = partition.log().dir().partition().clone();
             let placeholder = self.empty_log(&partition);
             let log = partition.detach_log(placeholder, reason);
             (log.delete(u128::from(suffix)), name)

@@ -57,12 +57,12 @@ impl ReplicaManager {
         let partition = partition.borrow();
         let offsets = partition.offsets();
         let (start_offset, end_offset) = (offsets.start, offsets.end);
-        let epochs = partition.epochs().starts();
+        let epochs = partition.log().epochs().starts();
         let epochs = &epochs[..epochs.partition_point(|it| it.start < end_offset)];
         let epochs = epochs[epochs.len().saturating_sub(EPOCHS_MAX)..].iter().map(|it| {
             ReplicaLogEpoch { epoch: it.epoch.0, start_offset: it.start, ..Default::default() }
         });
-        (!partition.is_end_changing()).then(|| ReplicaLog {
+        (!partition.role().is_end_changing()).then(|| ReplicaLog {
             leader_epoch: partition.leader_epoch().0,
             start_offset,
             end_offset,

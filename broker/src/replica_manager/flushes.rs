@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::ReplicaManager;
 use crate::partition::{
-    FlushSchedule, PartitionRef, flush, flush_all, sync_journal, wait_for_current_flush,
+    FlushSchedule, PartitionRef, WorkList, flush, flush_all, sync_journal, wait_for_current_flush,
 };
 
 /// The flushes that start together share a commit of the file system's own journal.
@@ -60,13 +60,13 @@ impl ReplicaManager {
                 let partition = Rc::clone(partition);
                 self.node.supervisor.spawn_essential("flush-timer", async move {
                     replicas.node.world.clock.sleep(delay).await;
-                    partition.borrow_mut().on_flush_timer();
+                    partition.borrow_mut().jobs_mut().on_flush_timer();
                     replicas.make_durable(&partition);
                 });
             }
             FlushSchedule::Later => {}
         }
-        let is_journaled = partition.borrow().needs_journal_sync();
+        let is_journaled = partition.borrow().log().flush_progress().needs_journal_sync();
         if is_journaled || schedule != FlushSchedule::Now {
             self.queue_for_flush(partition);
         }
@@ -76,7 +76,7 @@ impl ReplicaManager {
     }
 
     fn make_durable(&self, partition: &PartitionRef) {
-        if partition.borrow().needs_flush() {
+        if partition.borrow().log().needs_flush() {
             flush(&self.logs, partition);
         }
         self.queue_for_journal_sync(partition);
@@ -84,21 +84,21 @@ impl ReplicaManager {
 
     /// Queues a partition for the periodic flush.
     pub(super) fn queue_for_flush(&self, partition: &PartitionRef) {
-        if !partition.borrow_mut().set_flush_listed(true) {
+        if partition.borrow_mut().work_lists_mut().insert(WorkList::Flush) {
             self.flushes.periodic.borrow_mut().push(Rc::clone(partition));
         }
     }
 
     fn queue_for_journal_sync(&self, partition: &PartitionRef) {
-        let is_needed = partition.borrow().needs_journal_sync();
-        if is_needed && !partition.borrow_mut().set_journal_listed(true) {
+        let is_needed = partition.borrow().log().flush_progress().needs_journal_sync();
+        if is_needed && partition.borrow_mut().work_lists_mut().insert(WorkList::Journal) {
             self.flushes.journal.borrow_mut().push(Rc::clone(partition));
             self.flushes.journal_due.notify_one();
         }
     }
 
     fn queue_for_writeback(&self, partition: &PartitionRef) {
-        if !partition.borrow_mut().set_writeback_listed(true) {
+        if partition.borrow_mut().work_lists_mut().insert(WorkList::Writeback) {
             self.flushes.writeback.borrow_mut().push(Rc::clone(partition));
             self.flushes.writeback_due.notify_one();
         }
@@ -110,7 +110,7 @@ impl ReplicaManager {
             self.flushes.journal_due.notified().await;
             let due = self.flushes.journal.take();
             for partition in &due {
-                partition.borrow_mut().set_journal_listed(false);
+                partition.borrow_mut().work_lists_mut().remove(WorkList::Journal);
             }
             sync_journal(&self.logs, &due).await;
         }
@@ -124,14 +124,14 @@ impl ReplicaManager {
             self.node.world.clock.sleep(Duration::from_millis(interval.unsigned_abs())).await;
             let mut due = Vec::new();
             for partition in self.flushes.periodic.take() {
-                partition.borrow_mut().set_flush_listed(false);
+                partition.borrow_mut().work_lists_mut().remove(WorkList::Flush);
                 self.queue_for_journal_sync(&partition);
-                if partition.borrow().is_flushing() {
+                if partition.borrow().jobs().is_flushing() {
                     // A running flush does not cover later writes.
                     self.queue_for_flush(&partition);
-                } else if partition.borrow().can_defer_flush() {
+                } else if partition.borrow().log().can_defer_flush() {
                     self.queue_for_writeback(&partition);
-                } else if partition.borrow().has_unsynced() {
+                } else if partition.borrow().log().has_unsynced() {
                     due.push(partition);
                 }
             }
@@ -165,12 +165,12 @@ impl ReplicaManager {
     /// Starts the flushes, and returns a future that waits for them.
     async fn write_back(&self, mut due: Vec<PartitionRef>) -> impl Future<Output = ()> + use<> {
         for partition in &due {
-            partition.borrow_mut().set_writeback_listed(false);
+            partition.borrow_mut().work_lists_mut().remove(WorkList::Writeback);
         }
-        for busy in due.extract_if(.., |partition| partition.borrow().is_flushing()) {
+        for busy in due.extract_if(.., |partition| partition.borrow().jobs().is_flushing()) {
             self.queue_for_writeback(&busy);
         }
-        due.retain(|partition| partition.borrow().has_unsynced());
+        due.retain(|partition| partition.borrow().log().has_unsynced());
         flush_all(&self.logs, due.clone()).await;
         async move {
             for partition in &due {

@@ -89,7 +89,7 @@ impl ReplicaManager {
             let mut partition = partition.borrow_mut();
             is_ready &= partition.prepare_stop();
             is_ready &= partition.is_leader()
-                || !partition.replicates_via_bucket()
+                || !partition.settings().replicates_via_bucket
                 || waited >= BUCKET_FOLLOWER_WAIT;
         }
         is_ready

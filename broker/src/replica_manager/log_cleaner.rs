@@ -20,7 +20,9 @@ impl ReplicaManager {
                 continue;
             }
             for partition in self.open_partitions() {
-                if partition.borrow().log_config().compact && !partition.borrow().is_hidden() {
+                if partition.borrow().settings().log.compact
+                    && !partition.borrow().settings().is_hidden
+                {
                     let Ok(_permit) = self.logs.cleaner_permit.acquire().await else { return };
                     self.compact(&partition).await;
                 }
@@ -37,13 +39,14 @@ impl ReplicaManager {
         }
         // A tiered log may fill most of the volume, and is also compacted in the bucket.
         let scratch_bytes = self.logs.storage.scratch_bytes();
-        if self.can_reclaim() && partition.borrow().should_skip_compaction(scratch_bytes) {
+        if self.can_reclaim() && partition.borrow().uploads().should_skip_compaction(scratch_bytes)
+        {
             return;
         }
         let job = partition.borrow_mut().compact_job(self.now(), keys_bytes_max);
         let Some(mut job) = job else {
             // Compaction may be waiting for segments to be flushed.
-            if !partition.borrow().can_defer_flush() {
+            if !partition.borrow().log().can_defer_flush() {
                 flush(&self.logs, partition);
             }
             return;
@@ -101,7 +104,7 @@ impl ReplicaManager {
                 None
             }
         };
-        partition.file_job_ended();
+        partition.jobs_mut().end_file_job();
         bytes
     }
 

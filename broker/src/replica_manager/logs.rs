@@ -312,7 +312,7 @@ impl ReplicaManager {
     /// detached by then, nothing is deleted: it is being closed or removed with its directory,
     /// whose name may already belong to another log.
     pub(crate) fn remove_files(self: &Rc<Self>, partition: &PartitionRef, job: RemoveJob) {
-        let delay = partition.borrow().delete_delay();
+        let delay = partition.borrow().settings().delete_delay;
         self.remove_files_after(partition, job, delay);
     }
 
@@ -337,7 +337,7 @@ impl ReplicaManager {
                 return;
             }
             loop {
-                while partition.borrow().is_truncating() {
+                while partition.borrow().role().is_truncating() {
                     wait_for_current_flush(&partition).await;
                 }
                 let Some(spared) = partition.borrow_mut().begin_removal(job.clone()) else { break };
@@ -345,7 +345,7 @@ impl ReplicaManager {
                 storage.remove(job.bytes() - spared.bytes());
                 job = spared;
                 let is_done = remove_files(&replicas, &name, job.clone()).await;
-                partition.borrow_mut().file_job_ended();
+                partition.borrow_mut().jobs_mut().end_file_job();
                 if is_done || replicas.node.lifecycle.is_stopping() {
                     return;
                 }
@@ -388,8 +388,8 @@ impl ReplicaManager {
 
     /// Returns a placeholder for a detached log. Does no I/O.
     pub(super) fn empty_log(&self, partition: &Partition) -> PartitionLog {
-        let config = Arc::clone(partition.log_config());
-        self.logs.log_dir.create(partition.log_name(), partition.id().topic, config)
+        let config = Arc::clone(&partition.settings().log);
+        self.logs.log_dir.create(partition.log().dir().partition(), partition.id().topic, config)
     }
 
     /// Returns the checkpoints of this shard's logs.
@@ -410,7 +410,7 @@ impl ReplicaManager {
     pub(crate) async fn close(&self) -> Vec<Checkpoint> {
         self.closing.set(true);
         let mut deferred = self.open_partitions();
-        deferred.retain(|partition| partition.borrow().can_defer_flush());
+        deferred.retain(|partition| partition.borrow().log().can_defer_flush());
         flush_all(&self.logs, deferred).await;
         let partitions = std::mem::take(&mut *self.partitions.borrow_mut());
         let mut checkpoints = self.offline_checkpoints();

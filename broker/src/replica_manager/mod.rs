@@ -227,7 +227,7 @@ impl ReplicaManager {
         let now = self.now();
         let writable = self.partition(id).map_err(AppendRejection::from).and_then(|partition| {
             self.check_append(&partition.borrow(), origin, acks, now)?;
-            let role = partition.borrow().mirror_role().clone();
+            let role = partition.borrow().settings().mirror.clone();
             if role != MirrorRole::None {
                 let header = Header::parse(&batch).ok().filter(|_| origin.is_client());
                 role.check_producer(header.map_or(-1, |it| it.producer_id))?;
@@ -298,13 +298,13 @@ impl ReplicaManager {
         if !partition.is_leader() || !self.membership.may_lead(now) {
             return Err(PartitionUnavailable::NotLeader.into());
         }
-        if origin.is_client() && partition.is_hidden() {
+        if origin.is_client() && partition.settings().is_hidden {
             return Err(PartitionUnavailable::Unknown.into());
         }
-        if origin.is_client() && partition.is_read_only() {
+        if origin.is_client() && partition.settings().is_read_only {
             return Err(AppendRejection::ReadOnlyCopy);
         }
-        partition.check_min_isr(acks)
+        partition.settings().check_min_isr(acks)
     }
 
     /// Writes the pending partitions at the end of each event loop iteration. Never returns.
@@ -328,22 +328,23 @@ impl ReplicaManager {
     fn write(self: &Rc<Self>, partition: &PartitionRef) {
         let schedule = {
             let mut partition = partition.borrow_mut();
-            let (tail, size) = (partition.tail_bytes(), partition.size_bytes());
+            let (tail, size) =
+                (partition.log().tail().bytes(), partition.log().segments().size_bytes());
             let end = partition.offsets().end;
             let was_leader = partition.is_leader();
             let now = self.now();
             let schedule = partition.write(now);
-            if let Some(reason) = partition.failure() {
+            if let Some(reason) = partition.log().failure() {
                 self.logs.disk_failure.report(reason);
             }
-            let tail_now = partition.tail_bytes();
+            let tail_now = partition.log().tail().bytes();
             self.tail_bytes.set(self.tail_bytes.get().saturating_sub(tail) + tail_now);
-            let written = partition.size_bytes().saturating_sub(size);
+            let written = partition.log().segments().size_bytes().saturating_sub(size);
             self.logs.storage.add(written);
             self.count_written(written);
             partition.record_traffic(written, now);
             if was_leader
-                && partition.replicates_via_bucket()
+                && partition.settings().replicates_via_bucket
                 && !partition.has_held_back_producer(now.tick)
             {
                 self.counters().via_bucket_written_bytes.add(written);
@@ -370,14 +371,14 @@ impl ReplicaManager {
         let partitions = self.partitions.borrow();
         let tails: Vec<(usize, &PartitionRef)> = partitions
             .values()
-            .map(|partition| (partition.borrow().tail_bytes(), partition))
+            .map(|partition| (partition.borrow().log().tail().bytes(), partition))
             .filter(|(bytes, _)| *bytes > 0)
             .collect();
         // An equal share each, with headroom to grow before the next trim.
         let share = budget / tails.len().max(1) * 3 / 4;
         let mut total = 0;
         for (bytes, partition) in tails {
-            let freed = partition.borrow_mut().trim_tail(share);
+            let freed = partition.borrow_mut().tail_mut().trim(share);
             total += bytes - freed;
         }
         self.tail_bytes.set(total);
@@ -408,7 +409,7 @@ impl ReplicaManager {
 
     /// Applies retention, after a roll if the active segment has expired too.
     pub(crate) async fn check_retention(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
-        if partition.borrow().has_expired(now) {
+        if partition.borrow().log().all_segments_expired(now) {
             self.roll(partition).await;
         }
         self.apply_retention(partition, now);
@@ -418,7 +419,7 @@ impl ReplicaManager {
     fn apply_retention(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
         let removal = partition.borrow_mut().apply_retention(now);
         // If all segments expired, the producer snapshot still has to be flushed.
-        if removal.is_some() || partition.borrow().has_unwritten_snapshots() {
+        if removal.is_some() || partition.borrow().log().producer_state().has_pending_snapshots() {
             self.queue_for_flush(partition);
         }
         if let Some(removal) = removal {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::ReplicaManager;
 use crate::node::Node;
-use crate::partition::{PartitionRef, flush};
+use crate::partition::{PartitionRef, WorkList, flush};
 
 /// How often a write checks whether flushes have freed a file.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -47,7 +47,7 @@ impl OpenFiles {
 impl ReplicaManager {
     /// Records that a partition was written to, and closes files if that reaches the limit.
     pub(super) fn track_files(&self, partition: &PartitionRef) {
-        if partition.borrow_mut().track_open_files() {
+        if partition.borrow_mut().work_lists_mut().insert(WorkList::OpenFiles) {
             self.open_files.partitions.borrow_mut().push(Rc::clone(partition));
             self.close_files_at_limit();
         }
@@ -67,7 +67,7 @@ impl ReplicaManager {
     fn close_files_at_limit(&self) {
         if self.open_files.is_full() {
             for partition in self.open_files.partitions.borrow().iter() {
-                partition.borrow_mut().release_files();
+                partition.borrow_mut().segments_mut().release_files();
                 flush(&self.logs, partition);
             }
             self.open_files.prune();

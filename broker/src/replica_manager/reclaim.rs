@@ -41,7 +41,7 @@ impl Router<ReplicaManager> {
                     return Vec::new();
                 }
                 let partitions = replicas.partitions.borrow();
-                partitions.values().filter_map(|it| it.borrow().tiered_space()).collect()
+                partitions.values().filter_map(|it| it.borrow().uploads().tiered_space()).collect()
             });
             logs.extend(shard_logs.await.unwrap_or_default());
         }
@@ -92,7 +92,7 @@ impl ReplicaManager {
         let replicas = Rc::clone(self);
         // Ends with the roll.
         spawn_local(async move {
-            if partition.borrow().must_roll_below(offset) {
+            if partition.borrow().uploads().must_roll_below(offset) {
                 replicas.roll(&partition).await;
                 flush(&replicas.logs, &partition);
             }
@@ -123,7 +123,7 @@ impl ReplicaManager {
         }
         self.partition(id).is_ok_and(|partition| {
             let partition = partition.borrow();
-            partition.is_leader() && (is_paused || partition.awaits_upload())
+            partition.is_leader() && (is_paused || partition.uploads().awaits_upload())
         })
     }
 

@@ -100,7 +100,9 @@ impl LocalSizes for Router<ReplicaManager> {
         for index in 0..self.len() {
             let shard_sizes = self.shard(index).call(|replicas| {
                 let open = replicas.open_partitions();
-                let sizes = open.iter().map(|it| (it.borrow().id(), it.borrow().size_bytes()));
+                let sizes = open
+                    .iter()
+                    .map(|it| (it.borrow().id(), it.borrow().log().segments().size_bytes()));
                 sizes.collect::<Vec<_>>()
             });
             // A stopped shard has no partitions.

@@ -36,7 +36,7 @@ pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, partitions: Vec<Parti
 pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef]) {
     let mut planned = Vec::new();
     for partition in partitions {
-        let plan = partition.borrow().planned_truncation();
+        let plan = partition.borrow().role().planned_truncation();
         match plan {
             Some(plan) => planned.push((partition, plan)),
             None => replicas.resume(partition),
@@ -52,10 +52,10 @@ pub(crate) async fn run_truncations(replicas: &Rc<ReplicaManager>, partitions: &
         // reset log.
         wait_for_jobs(partition).await;
         truncate(replicas, partition, plan).await;
-        if let Some(reason) = partition.borrow().failure() {
+        if let Some(reason) = partition.borrow().log().failure() {
             replicas.logs.disk_failure.report(reason);
         }
-        if partition.borrow().needs_checkpoint(plan) {
+        if partition.borrow().role().needs_checkpoint(plan) {
             reset_logs.push((partition, plan));
         } else {
             replicas.resume(partition);
@@ -89,16 +89,19 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef, plan:
     let keep_from = partition.borrow().first_offset_to_keep(plan);
     let stray_dir = keep_from.map(|_| {
         let suffix = replicas.node.world.rng.next_u64("truncated-folder");
-        logs.log_dir.stray_for_truncation(partition.borrow().log_name(), suffix)
+        logs.log_dir.stray_for_truncation(partition.borrow().log().dir().partition(), suffix)
     });
     if let Some((from, stray_dir)) = keep_from.zip(stray_dir.clone()) {
         job = job.with_stray_dir(stray_dir, from);
     }
     let mut receipt = blocking(&*replicas.node.world.tasks, Pool::Flush, move || job.run()).await;
     let set_aside_error = receipt.set_aside_error.take();
-    let previous_size = partition.borrow().size_bytes();
+    let previous_size = partition.borrow().log().segments().size_bytes();
     partition.borrow_mut().complete_truncation(receipt);
-    replicas.logs.storage.remove(previous_size.saturating_sub(partition.borrow().size_bytes()));
+    replicas
+        .logs
+        .storage
+        .remove(previous_size.saturating_sub(partition.borrow().log().segments().size_bytes()));
     if let Some((from, stray_dir)) = keep_from.zip(stray_dir) {
         let count_until = |end: i64| u64::try_from(end - from.max(offsets.start)).unwrap_or(0);
         if plan.is_committed {
@@ -127,8 +130,10 @@ async fn checkpoints_allow_truncation(
     replicas: &ReplicaManager,
     planned: &[(&PartitionRef, Truncation)],
 ) -> bool {
-    let by_name: BTreeMap<TopicPartition, _> =
-        planned.iter().map(|entry| (entry.0.borrow().log_name().clone(), entry)).collect();
+    let by_name: BTreeMap<TopicPartition, _> = planned
+        .iter()
+        .map(|entry| (entry.0.borrow().log().dir().partition().clone(), entry))
+        .collect();
     let written = replicas.checkpoints.last_written().await;
     let allows = |checkpoint: &&Checkpoint| {
         let entry = by_name.get(&checkpoint.partition);

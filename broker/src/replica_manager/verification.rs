@@ -49,7 +49,7 @@ impl ReplicaManager {
         let rate = self.node.state().settings.broker.log_verify_bytes_per_second;
         let (id, from, read) = {
             let mut partition = partition.borrow_mut();
-            if rate == 0 || !partition.is_attached() || partition.is_end_changing() {
+            if rate == 0 || !partition.is_attached() || partition.role().is_end_changing() {
                 return None;
             }
             let offsets = partition.offsets();

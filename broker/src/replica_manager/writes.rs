@@ -48,7 +48,7 @@ impl FetchedWrites {
     /// Adds a partition's write. If too many batches are queued, waits until they are written.
     pub(crate) async fn add(&mut self, task: TaskHandle, partition: &PartitionRef) {
         self.tasks.push(task);
-        self.batches += partition.borrow().queued_batches();
+        self.batches += partition.borrow().log().queue().len();
         if self.batches > Self::BATCHES_MAX {
             std::mem::take(self).finish().await;
         }
@@ -65,33 +65,33 @@ impl ReplicaManager {
     /// Writes a partition's queued batches. If that needs the thread pool, returns the task that
     /// was started for it.
     pub(crate) fn start_write(self: &Rc<Self>, partition: &PartitionRef) -> Option<TaskHandle> {
-        if partition.borrow().has_write_task() {
+        if partition.borrow().jobs().has_write_task() {
             return None;
         }
         let mut next = Some(self.write_or_offload(partition)?);
-        partition.borrow_mut().set_write_task(true);
+        partition.borrow_mut().jobs_mut().set_write_task(true);
         self.track_files(partition);
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
         Some(self.node.supervisor.spawn_essential("write", async move {
             while let Some(job) = next.take() {
                 blocking(&*replicas.node.world.tasks, job.pool(), move || job.run()).await;
-                let is_outdated = partition.borrow().is_finishing_write();
+                let is_outdated = partition.borrow().role().is_finishing_write();
                 replicas.write(&partition);
                 if is_outdated {
                     replicas.resume(&partition);
                 }
-                if partition.borrow().has_queued() {
+                if !partition.borrow().log().queue().is_empty() {
                     next = replicas.write_or_offload(&partition);
                 }
                 replicas.trim_tails();
             }
-            partition.borrow_mut().set_write_task(false);
+            partition.borrow_mut().jobs_mut().set_write_task(false);
         }))
     }
 
     /// Starts a new segment in the write pool. If a write is running, the next one does so instead.
     pub(crate) async fn roll(self: &Rc<Self>, partition: &PartitionRef) {
-        partition.borrow_mut().request_roll();
+        partition.borrow_mut().segments_mut().request_roll();
         if let Some(write) = self.start_write(partition) {
             // Limit the wait: under steady traffic, the task continues with further writes.
             self.node.world.clock.timeout(ROLL_TIMEOUT, write).await;
@@ -141,7 +141,7 @@ impl ReplicaManager {
         loop {
             self.writes.checkpoint_due.notified().await;
             let mut due = self.flushes.periodic.borrow().clone();
-            due.retain(|partition| partition.borrow().needs_flush());
+            due.retain(|partition| partition.borrow().log().needs_flush());
             flush_all(&self.logs, due.clone()).await;
             for partition in &due {
                 wait_for_current_flush(partition).await;

@@ -143,7 +143,7 @@ pub(crate) async fn replace_corrupt_replicas(
             let corrupt: Vec<PartitionRef> = replicas
                 .open_partitions()
                 .into_iter()
-                .filter(|partition| partition.borrow().needs_refetch())
+                .filter(|partition| partition.borrow().role().needs_refetch())
                 .collect();
             let state = replicas.node.state();
             let unreadable = replicas.unreadable().into_iter();
@@ -165,7 +165,10 @@ pub(crate) async fn replace_corrupt_replicas(
                 CorruptReplica { id: partition.id(), leader_epoch, damage: LogDamage::Corrupt }
             };
             resigning.extend(
-                corrupt.iter().filter(|it| it.borrow().should_resign()).map(to_corrupt_replica),
+                corrupt
+                    .iter()
+                    .filter(|it| it.borrow().settings().should_resign())
+                    .map(to_corrupt_replica),
             );
             if !resigning.is_empty() {
                 resign(&replicas.membership, &channel, &resigning).await;

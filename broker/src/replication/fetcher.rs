@@ -369,7 +369,7 @@ impl Fetcher {
             let assigned = candidates.filter_map(|id| partitions.get(&id));
             assigned.filter(|it| it.borrow().must_flush_before_fetch()).cloned().collect()
         };
-        let bypassed = due.iter().filter(|it| it.borrow().needs_flush()).cloned().collect();
+        let bypassed = due.iter().filter(|it| it.borrow().log().needs_flush()).cloned().collect();
         flush_all(&replicas.logs, bypassed).await;
         sync_journal(&replicas.logs, &due).await;
         for partition in due {
@@ -406,6 +406,7 @@ impl Fetcher {
                 return (id, next);
             }
             let throttle = partition
+                .settings()
                 .is_follower_throttled()
                 .then(|| replicas.throttles.follower.available(&replicas.node));
             let max_bytes = match throttle {
@@ -449,11 +450,11 @@ impl Fetcher {
                 let Some(params) = session.params(id) else { continue };
                 self.mark_dirty(id);
                 let bytes = data.records.as_ref().map_or(0, wire::Records::len);
-                if bytes > 0 && partition.borrow().is_follower_throttled() {
+                if bytes > 0 && partition.borrow().settings().is_follower_throttled() {
                     replicas.throttles.follower.record(&replicas.node, bytes);
                 }
                 let outcome = super::pieces::append(replicas, &partition, params, data, now).await;
-                if let Some(error) = partition.borrow().failure() {
+                if let Some(error) = partition.borrow().log().failure() {
                     replicas.logs.disk_failure.report(error);
                 }
                 match outcome {

@@ -43,7 +43,7 @@ impl FetcherManager {
     /// Assigns a partition to the fetcher for `key`, or stops fetching it.
     pub(crate) fn assign(&self, partition: &PartitionRef, key: Option<FetcherKey>) {
         let id = partition.borrow().id();
-        if partition.borrow().needs_refetch() {
+        if partition.borrow().role().needs_refetch() {
             // The role change may have revealed the corruption.
             self.replicas.corruption_found.notify_one();
         }

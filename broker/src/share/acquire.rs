@@ -162,7 +162,11 @@ impl ShareRead {
                 partition.change(|state| state.skip_deleted(log_start));
                 continue;
             }
-            partition.replica.borrow_mut().watch(FetchIsolation::HighWatermark, &self.wait, 0);
+            partition.replica.borrow_mut().readers_mut().watch(
+                FetchIsolation::HighWatermark,
+                &self.wait,
+                0,
+            );
             if from >= partition.replica.borrow().offsets().high_watermark {
                 return Ok(());
             }

@@ -176,7 +176,7 @@ impl SharePartitions {
         stored: &StoredState,
     ) -> Result<JobCounts, ShareError> {
         let log = self.led_log(id)?;
-        if !log.borrow().is_watermark_current() {
+        if !log.borrow().role().is_watermark_current() {
             return Err(ErrorCode::OffsetNotAvailable.into());
         }
         let offsets = log.borrow().offsets();

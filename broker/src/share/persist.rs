@@ -193,7 +193,7 @@ impl StateWriter<'_> {
         let (is_known, last_stable, high_watermark) = {
             let replica = self.partition.replica.borrow();
             let offsets = replica.offsets();
-            (replica.is_watermark_current(), offsets.last_stable, offsets.high_watermark)
+            (replica.role().is_watermark_current(), offsets.last_stable, offsets.high_watermark)
         };
         // Get the latest metadata first: the initial offset is permanent, and the setting may have
         // just changed.

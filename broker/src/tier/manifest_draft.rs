@@ -99,13 +99,13 @@ impl LogSnapshot {
         Self {
             id: partition.id(),
             epoch: partition.leader_epoch(),
-            tier: partition.tier(),
-            start: partition.remote_start(),
-            local_only_bytes: partition.local_only_bytes(),
-            config: Arc::clone(partition.log_config()),
-            epochs: partition.epochs().clone(),
-            local_bases: partition.segment_bases(),
-            gap: partition.missing_offsets(),
+            tier: partition.settings().tier,
+            start: partition.uploads().remote_start(),
+            local_only_bytes: partition.log().uploads().local_only_bytes(),
+            config: Arc::clone(&partition.settings().log),
+            epochs: partition.log().epochs().clone(),
+            local_bases: partition.log().segments().bases().collect(),
+            gap: partition.log().uploads().missing_range(),
         }
     }
 }

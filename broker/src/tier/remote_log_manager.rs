@@ -134,7 +134,7 @@ impl RemoteLogManager {
     /// Rolls, flushes and deletes local segments as tiering requires, and returns whether the
     /// caller must run a cycle. If so, no other cycle starts until it ends.
     fn try_claim_cycle(&self, partition: &PartitionRef) -> bool {
-        if !partition.borrow().is_tiered() {
+        if !partition.borrow().settings().is_tiered() {
             return false;
         }
         let (replicas, now) = (&self.replicas, self.replicas.now());
@@ -142,10 +142,10 @@ impl RemoteLogManager {
             let mut partition = partition.borrow_mut();
             let is_compacted = self.is_compaction_enabled(&partition);
             partition.compact_before_upload(is_compacted, now);
-            let must_roll = partition.is_upload_roll_due(now);
+            let must_roll = partition.uploads().is_upload_roll_due(now);
             // A flush that was running during the roll did not write the producer snapshot, and
             // there may be no later flush.
-            let needs_snapshots = partition.has_unwritten_snapshots();
+            let needs_snapshots = partition.log().producer_state().has_pending_snapshots();
             (partition.follow_remote_start(), needs_snapshots, must_roll)
         };
         if let Some(removal) = removal {
@@ -164,7 +164,7 @@ impl RemoteLogManager {
         let may_lead = replicas.membership.may_lead(now);
         let partition = partition.borrow();
         // The data of a read-only copy is maintained by the cluster that owns the bucket.
-        let may_run = may_lead && !partition.is_read_only();
+        let may_run = may_lead && !partition.settings().is_read_only;
         let Some(epoch) = partition.active_leader_epoch().filter(|_| may_run) else { return false };
         let tiers = &self.tiers;
         let new = || RemoteTaskState::new(epoch, now.tick, tiers.grace + POLL_INTERVAL);
@@ -183,10 +183,10 @@ impl RemoteLogManager {
             task_state.pass = None;
         }
         let is_due = task_state.is_due(now.tick, is_compacted)
-            || partition.missing_offsets().is_some()
+            || partition.log().uploads().missing_range().is_some()
             || tiers.damage.next_repair(partition.id()).is_some()
             || tiers.damage.manifests().contains(&partition.id())
-            || partition.is_upload_due(now);
+            || partition.uploads().is_upload_due(now);
         let operations = [BucketOperation::Get, BucketOperation::Put, BucketOperation::Upload];
         let is_backing_off =
             task_state.is_backing_off(now.tick) || tiers.requests.is_backing_off(&operations);
@@ -195,8 +195,8 @@ impl RemoteLogManager {
     }
 
     fn is_compaction_enabled(&self, partition: &Partition) -> bool {
-        partition.log_config().compact
-            && !partition.is_hidden()
+        partition.settings().log.compact
+            && !partition.settings().is_hidden
             && self.replicas.node.state().settings.broker.cleaner_enable
     }
 
@@ -440,8 +440,11 @@ impl RemoteLogManager {
                 };
                 let Some(plan) = draft.plan_compaction().await? else { return Ok(false) };
                 let bytes_max = replicas.logs.cleaner_bytes_max();
-                let job =
-                    partition.borrow().remote_compaction_job(plan, self.replicas.now(), bytes_max);
+                let job = partition.borrow().log().start_remote_compaction(
+                    plan,
+                    self.replicas.now(),
+                    bytes_max,
+                );
                 // The plan is based on the draft, whose chunks may have been expanded for it.
                 CompactionPass::new(job, permit, draft.has_changed)
             }
@@ -475,15 +478,18 @@ impl RemoteLogManager {
         let committed =
             committed.and_then(|topic| topic.manifest_pointers.get(&partition.id().index));
         let is_leader = partition.is_leader() && replicas.membership.may_lead(now);
-        if !is_leader || committed != partition.tier().as_ref() {
+        if !is_leader || committed != partition.settings().tier.as_ref() {
             return Ok(None);
         }
         state.image.check_tiered_storage()?;
         if state.image.incarnation().is_none() {
             return Ok(None);
         }
-        let uploads =
-            partition.upload_jobs(now).take(super::upload::backlog::SEGMENTS_MAX).collect();
+        let uploads = partition
+            .uploads()
+            .upload_jobs(now)
+            .take(super::upload::backlog::SEGMENTS_MAX)
+            .collect();
         Ok(Some((LogSnapshot::capture(&partition), uploads)))
     }
 }

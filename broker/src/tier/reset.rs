@@ -65,13 +65,13 @@ async fn try_reset(
         refresh_pointer(manager, partition).await?;
     }
     if partition.borrow().needs_remote_check() {
-        let (id, pointer) = (partition.borrow().id(), partition.borrow().tier());
+        let (id, pointer) = (partition.borrow().id(), partition.borrow().settings().tier);
         // The metadata may arrive later than the leader's response.
         let Some(pointer) = pointer else { return Ok(()) };
         let (manifest, producers) = manager.tiers.remote_end_state(id, pointer).await?;
-        let copies = partition.borrow().uploaded_local_offsets();
+        let copies = partition.borrow().uploads().uploaded_local_offsets();
         let lost_from = manager.tiers.first_lost_offset(id, copies).await;
-        partition.borrow_mut().keep_on_reset(lost_from);
+        partition.borrow_mut().remote_check_mut().keep_on_reset(lost_from);
         partition.borrow_mut().plan_remote_reset(&pointer, &manifest, producers);
     }
     run_truncations(&manager.replicas, &[Rc::clone(partition)]).await;

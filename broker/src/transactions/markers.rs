@@ -255,11 +255,11 @@ fn append(
     }
     replicas.check_writable(id, Origin::Coordinator, Acks::All).map_err(|error| error.code())?;
     let partition = replicas.partition(id).map_err(|error| error.code())?;
-    if partition.borrow().mirror_role().check_producer(marker.producer.id).is_err() {
+    if partition.borrow().settings().mirror.check_producer(marker.producer.id).is_err() {
         // The transaction's records were rejected, and a marker could end a copied transaction.
         return Ok(Box::pin(ready(Ok(()))));
     }
-    partition.borrow().producers().verify_marker(marker).map_err(|error| error.code())?;
+    partition.borrow().log().producers().verify_marker(marker).map_err(|error| error.code())?;
     let Marker { producer, commit, coordinator_epoch, .. } = marker;
     manager.verifications.invalidate(id, producer.id);
 
@@ -267,7 +267,7 @@ fn append(
     let end = EndMarker { kind, coordinator_epoch };
     let batch = BatchBuilder::end_marker(producer.id, producer.epoch, end, replicas.now().wall_ms);
     let topic = Arc::clone(&partition.borrow().name().topic);
-    let is_copy = partition.borrow().is_read_only();
+    let is_copy = partition.borrow().settings().is_read_only;
     match &*topic {
         TRANSACTION_STATE => Err(ErrorCode::InvalidTopic),
         CONSUMER_OFFSETS => {
@@ -297,6 +297,7 @@ fn has_nothing_to_end(manager: &TransactionManager, id: PartitionId, producer_id
             // Otherwise an earlier attempt's marker may still be lost.
             let is_replicated = partition.is_all_committed();
             partition
+                .log()
                 .producers()
                 .get(producer_id)
                 .is_none_or(|it| it.transaction_first_offset.is_none() && is_replicated)

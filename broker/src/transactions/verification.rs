@@ -90,7 +90,7 @@ impl TransactionManager {
     ) -> Result<bool, AppendRejection> {
         self.replicas.check_writable(id, Origin::Coordinator, Acks::Leader)?;
         let partition = self.replicas.partition(id)?;
-        let is_open = partition.borrow().producers().is_in_transaction(producer);
+        let is_open = partition.borrow().log().producers().is_in_transaction(producer);
         Ok(is_open.map_err(AppendError::from)?)
     }
 

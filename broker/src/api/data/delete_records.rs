@@ -167,7 +167,7 @@ fn advance_start(
         if !partition.is_leader() || !replicas.membership.may_lead(replicas.now()) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if partition.failure().is_some() {
+        if partition.log().failure().is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
         let watermark = partition.offsets().high_watermark;

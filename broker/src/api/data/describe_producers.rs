@@ -52,7 +52,7 @@ fn producers(
 ) -> Result<Vec<ProducerState>, ErrorCode> {
     let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
-    let states = partition.producers().iter().filter_map(|(producer_id, producer)| {
+    let states = partition.log().producers().iter().filter_map(|(producer_id, producer)| {
         // A transaction marker that bumps the epoch clears the producer's batches, so fall back to
         // the time at which the producer was last seen.
         let marker_ms = (producer.coordinator_epoch >= 0).then_some(producer.last_seen_ms);

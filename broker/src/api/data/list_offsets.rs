@@ -207,7 +207,7 @@ fn lookup_on_shard(
     }
     // An earlier leader's high watermark may be ahead of this one's (KIP-207).
     let is_end_current = matches!(offset_query.limit, VisibleEnd::LogEnd | VisibleEnd::ReplicaEnd)
-        || partition.is_watermark_current();
+        || partition.role().is_watermark_current();
     let epoch = partition.leader_epoch();
     let offsets = partition.offsets();
     let visible_end = match offset_query.limit {
@@ -226,16 +226,16 @@ fn lookup_on_shard(
         OffsetSpec::EarliestLocal => resolved_at(&partition, offsets.local_start),
         // As in Kafka, there is no such offset if tiering is disabled.
         OffsetSpec::LatestTiered | OffsetSpec::EarliestPending
-            if partition.log_config().tiering.is_none() =>
+            if partition.settings().log.tiering.is_none() =>
         {
             OffsetLookup::Resolved(ListedOffset::NONE)
         }
-        OffsetSpec::LatestTiered => match partition.tier() {
+        OffsetSpec::LatestTiered => match partition.settings().tier {
             Some(tier) if tier.end > tier.start => resolved_at(&partition, tier.end - 1),
             Some(_) | None => OffsetLookup::Resolved(ListedOffset::NONE),
         },
         OffsetSpec::EarliestPending => {
-            let end = partition.tier().map_or(0, |tier| tier.end);
+            let end = partition.settings().tier.map_or(0, |tier| tier.end);
             resolved_at(&partition, end.max(offsets.start))
         }
         OffsetSpec::Time(query) => {
@@ -262,7 +262,7 @@ fn lookup_on_shard(
 
 /// Returns `offset` with the leader epoch that it belongs to.
 fn resolved_at(partition: &Partition, offset: i64) -> OffsetLookup {
-    let epoch = partition.epochs().epoch_of(offset);
+    let epoch = partition.log().epochs().epoch_of(offset);
     let LeaderEpoch(leader_epoch) = epoch.unwrap_or(partition.leader_epoch());
     OffsetLookup::Resolved(ListedOffset { offset, leader_epoch, ..ListedOffset::NONE })
 }

@@ -72,7 +72,7 @@ fn lookup_on_shard(
     let partition = partition.borrow();
     match check_leader_read(replicas, &partition, query.current_leader_epoch) {
         Some(code) => Err(code),
-        None => Ok(partition.end_offset_for_epoch(LeaderEpoch(query.leader_epoch))),
+        None => Ok(partition.log().end_offset_for_epoch(LeaderEpoch(query.leader_epoch))),
     }
 }
 

@@ -136,7 +136,9 @@ async fn broker_status(ctx: &RequestContext) -> TendTierResponse {
         let of_shard = router.shard(index).call(|replicas| {
             let now = replicas.now();
             let partitions = replicas.open_partitions().into_iter();
-            partitions.filter_map(|it| it.borrow().uploaded_until_ms()).fold(now.wall_ms, i64::min)
+            partitions
+                .filter_map(|it| it.borrow().uploads().uploaded_until_ms())
+                .fold(now.wall_ms, i64::min)
         });
         // A shard that has stopped makes the time unknown.
         until_ms = until_ms.min(of_shard.await);
@@ -194,7 +196,7 @@ async fn clean_orphans(
     id: PartitionId,
 ) -> Result<TendTierResponse, OperationError> {
     let request_cleanup = |shard: &Rc<Shard>, partition: &PartitionRef| {
-        let is_tiered = partition.borrow().is_tiered();
+        let is_tiered = partition.borrow().settings().is_tiered();
         is_tiered.then(|| tier::request_orphan_cleanup(&shard.remote_log, partition))
     };
     let Some(reply_rx) = on_leader(ctx, id, request_cleanup).await? else {
@@ -224,7 +226,7 @@ async fn manifest_pointer(
     ctx: &RequestContext,
     id: PartitionId,
 ) -> Result<Option<ManifestPointer>, OperationError> {
-    on_leader(ctx, id, |_, partition| partition.borrow().tier()).await
+    on_leader(ctx, id, |_, partition| partition.borrow().settings().tier).await
 }
 
 /// Runs `work` on the partition's shard, if this broker is its leader.

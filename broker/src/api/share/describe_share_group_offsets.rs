@@ -165,7 +165,7 @@ async fn end_offsets(
         let end = ctx.shard().on_owner(id, move |shard| {
             let replica = shard.share.led_log(id).ok()?;
             let replica = replica.borrow();
-            replica.is_watermark_current().then(|| (id, replica.offsets().high_watermark))
+            replica.role().is_watermark_current().then(|| (id, replica.offsets().high_watermark))
         });
         ends.extend(end.await.flatten());
     }

@@ -48,7 +48,7 @@ impl Fetcher<'_> {
             .mirror(name)
             .is_some_and(|mirror| mirror.state.is_copying());
         if !is_copying
-            || !matches!(partition.borrow().mirror_role(), MirrorRole::ReadOnly(mirror) if mirror == name)
+            || !matches!(&partition.borrow().settings().mirror, MirrorRole::ReadOnly(mirror) if mirror == name)
             || self.with_entry(id, |entry| entry.epoch) != Some(partition.borrow().leader_epoch())
             || replicas.must_wait_for_space(id)
         {
@@ -91,7 +91,7 @@ impl Fetcher<'_> {
                 true => self.copier.may_append(id, entry),
                 false => entry.checked_epoch.is_some(),
             };
-            match entry.state.next_step(partition.borrow().next_offset()) {
+            match entry.state.next_step(partition.borrow().log().queued_end()) {
                 NextStep::Stop(_) => None,
                 NextStep::Fetch(fetch_offset)
                     if is_checked
@@ -166,7 +166,7 @@ impl Fetcher<'_> {
             }
             end = header.base_offset.min(end - 1);
         }
-        if partition.borrow().next_offset() == offsets.end {
+        if partition.borrow().log().queued_end() == offsets.end {
             self.with_entry(id, |entry| {
                 if entry.state == CopyState::Unchecked && entry.epoch == epoch {
                     entry.state.on_last_batch(found);
@@ -205,7 +205,7 @@ impl Fetcher<'_> {
             _ => Records::EMPTY,
         };
         let Ok(partition) = self.writable(id) else { return None };
-        let end = partition.borrow().next_offset();
+        let end = partition.borrow().log().queued_end();
         let is_current = |entry: &mut Entry| {
             entry.state == state
                 && state.next_step(end) == NextStep::Fetch(request.fetch_offset)
@@ -251,7 +251,7 @@ impl Fetcher<'_> {
             }
             Err(error) => self.fail(id, error.to_string()),
         }
-        let has_queued = partition.borrow().has_queued();
+        let has_queued = !partition.borrow().log().queue().is_empty();
         has_queued.then(|| replicas.start_write(&partition))?
     }
 
@@ -265,7 +265,7 @@ impl Fetcher<'_> {
     ) -> Option<Vec<u8>> {
         let partition = partition.borrow();
         let next_copied = Header::parse(batches).map_or(start, |header| header.base_offset);
-        let mut skipped = partition.next_offset()..next_copied;
+        let mut skipped = partition.log().queued_end()..next_copied;
         let mut markers = Vec::new();
         if skipped.is_empty() {
             return Some(markers);
@@ -273,7 +273,7 @@ impl Fetcher<'_> {
         for mut marker in partition.abort_markers(self.copier.replicas.now(), |_| true) {
             let Some(offset) = skipped.next() else {
                 self.with_entry(partition.id(), |entry| {
-                    entry.diverged_at = partition.producers().first_unstable_offset();
+                    entry.diverged_at = partition.log().producers().first_unstable_offset();
                     entry.state.stop(StopReason::OvertakenByRetention);
                 });
                 return None;
@@ -294,8 +294,8 @@ impl Fetcher<'_> {
     ) -> Option<Offset> {
         let partition = partition.borrow();
         let id = partition.id();
-        let end = partition.next_offset();
-        let config = Arc::clone(partition.log_config());
+        let end = partition.log().queued_end();
+        let config = Arc::clone(&partition.settings().log);
         let image = &self.copier.replicas.node.state().image;
         let topic = image.topic_by_id(id.topic)?;
         let link = topic.active_link()?;

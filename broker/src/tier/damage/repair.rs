@@ -149,7 +149,8 @@ impl ManifestDraft<'_> {
         if from >= to || (from > damaged.base && !self.may_split(&damaged).await) {
             return Ok(false);
         }
-        let job = partition.borrow().reupload_job(from..to, self.manifest.cleaned_offset());
+        let job =
+            partition.borrow().uploads().reupload_job(from..to, self.manifest.cleaned_offset());
         let Some(job) = job else { return Ok(false) };
         self.expand_chunks_from(damaged.base).await?;
         if !matches!(self.manifest.find(from), Some(ManifestEntry::Segment(current)) if *current == damaged)

@@ -97,6 +97,6 @@ async fn scrub_partition(
 /// copy.
 fn pointer_if_leader(partition: &PartitionRef) -> Option<(PartitionId, ManifestPointer)> {
     let partition = partition.borrow();
-    partition.active_leader_epoch().filter(|_| !partition.is_read_only())?;
-    Some((partition.id(), partition.tier()?))
+    partition.active_leader_epoch().filter(|_| !partition.settings().is_read_only)?;
+    Some((partition.id(), partition.settings().tier?))
 }
