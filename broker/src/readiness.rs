@@ -69,7 +69,7 @@ impl Readiness {
         }
         let state = self.node.state();
         let controller = state.controller();
-        if controller.awaits_restore()
+        if controller.incarnations().awaits_restore()
             && let Some(reason) = self.tiers.last_error()
         {
             return Err(reason);

@@ -1,7 +1,6 @@
 //! The active controller's tasks for partition balancing and preferred leader election. They
-//! schedule the work and gather its inputs, and [`engine::metadata::Controller::advance_balance`]
-//! and `restore_preferred_leaders` choose the changes. Balancing runs in rounds, each of which
-//! starts a limited number of partition moves.
+//! schedule the work and gather its inputs, and [`engine::metadata::balance::Balancer`] chooses the
+//! changes. Balancing runs in rounds, each of which starts a limited number of partition moves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +53,7 @@ async fn triggers_changed(states: &mut watch::Receiver<Arc<State>>, previous: (b
 async fn run_round(active: &Arc<ActiveController>, local: &impl LocalSizes) -> bool {
     let state = active.node.state();
     let controller = state.controller();
-    if let Some(blocker) = controller.balance_blocker() {
+    if let Some(blocker) = controller.balancer().balance_blocker() {
         // Check this first, to avoid requesting sizes that are not needed yet.
         tracing::debug!(hold = %blocker, "balancing is paused");
         return false;
@@ -62,7 +61,8 @@ async fn run_round(active: &Arc<ActiveController>, local: &impl LocalSizes) -> b
     let moves_max = state.settings.broker.balance_moves_max;
     let moves_max = usize::try_from(moves_max).expect("the setting is at least 2");
     let loads = measure_loads(active, local).await;
-    let decision = active.decide_and_hand_over(move |c| c.advance_balance(&loads, moves_max)).await;
+    let decision =
+        active.decide_and_hand_over(move |c| c.balancer().advance_balance(&loads, moves_max)).await;
     match decision {
         Ok(BalanceRound { blocker: Some(blocker), .. }) => {
             tracing::debug!(hold = %blocker, "balancing is paused");
@@ -91,7 +91,7 @@ pub(crate) async fn run_preferred_leader_election(active: &Arc<ActiveController>
         // Each call moves some of the leaderships. Repeat until a call moves none.
         while is_enabled && active.node.leadership().is_active {
             match active
-                .decide_and_hand_over(move |c| c.restore_preferred_leaders(percentage))
+                .decide_and_hand_over(move |c| c.balancer().restore_preferred_leaders(percentage))
                 .await
             {
                 Ok(0) => break,
@@ -115,13 +115,10 @@ pub(crate) async fn run_leader_racks(active: &Arc<ActiveController>) {
         active.node.world.clock.sleep(LEADER_RACK_DELAY).await;
         let state = Arc::clone(&states.borrow_and_update());
         if active.node.leadership().is_active
-            && !state.controller().restore_leader_racks().records.is_empty()
+            && !state.controller().balancer().restore_leader_racks().records.is_empty()
         {
-            #[expect(
-                clippy::redundant_closure_for_method_calls,
-                reason = "the path has a fixed lifetime"
-            )]
-            let decision = active.decide_and_hand_over(|c| c.restore_leader_racks()).await;
+            let decision =
+                active.decide_and_hand_over(|c| c.balancer().restore_leader_racks()).await;
             match decision {
                 Ok(moved) => {
                     tracing::info!(partitions = moved, "moved leaders to their topics' racks");

@@ -19,8 +19,9 @@ pub(crate) async fn create(
         request.topics.iter().map(|topic| parse(topic, random_topic_id(&active.node))).collect();
     let validate_only = request.validate_only;
     let disks = active.disks();
-    let decision =
-        active.control.decide(move |c| c.create_topics_on(requested, validate_only, &disks));
+    let decision = active
+        .control
+        .decide(move |c| c.topic_creation().create_topics_on(requested, validate_only, &disks));
     let topics = match decision.await {
         Ok(results) => results.into_iter().map(|(name, result)| describe(name, result)).collect(),
         Err(error) => {

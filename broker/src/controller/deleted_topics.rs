@@ -24,14 +24,19 @@ pub(super) async fn purge_expired(active: &ActiveController) {
     let node = &active.node;
     let now_ms = node.now().wall_ms;
     if !node.leadership().is_active
-        || node.state().controller().purge_expired_topics(now_ms).records.is_empty()
+        || node
+            .state()
+            .controller()
+            .topic_deletion()
+            .purge_expired_topics(now_ms)
+            .records
+            .is_empty()
     {
         return;
     }
     // After a failure, the next round or the next controller tries again.
-    for topic in
-        active.control.decide(move |it| it.purge_expired_topics(now_ms)).await.unwrap_or_default()
-    {
+    let purged = active.control.decide(move |it| it.topic_deletion().purge_expired_topics(now_ms));
+    for topic in purged.await.unwrap_or_default() {
         tracing::info!(%topic, "purged a deleted topic whose time is up");
     }
 }
@@ -84,8 +89,9 @@ impl ActiveController {
             now_ms: self.node.now().wall_ms,
         };
         let disks = self.disks();
-        let decision =
-            self.control.decide(move |it| it.acting_for(&actor).undelete_topic(&undelete, &disks));
+        let decision = self.control.decide(move |it| {
+            it.acting_for(&actor).topic_deletion().undelete_topic(&undelete, &disks)
+        });
         decision.await.map_err(|it| rejection(&it))?.map_err(|it| rejection(&it))?;
         tracing::info!(topic = &*request.name, id = %request.topic_id, "undeleted a topic");
         if !request.settings.is_empty() {
@@ -101,7 +107,8 @@ impl ActiveController {
         actor: Actor,
     ) -> Result<(), Rejection> {
         let id = request.topic_id;
-        let decision = self.control.decide(move |it| it.acting_for(&actor).purge_topic(id));
+        let decision =
+            self.control.decide(move |it| it.acting_for(&actor).topic_deletion().purge_topic(id));
         let topic = decision.await.map_err(|it| rejection(&it))?.map_err(|it| rejection(&it))?;
         self.early_purges.add(is_for_space.into());
         tracing::info!(%topic, is_for_space, "purged a deleted topic");

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use engine::metadata::{
     Controller, Decision, Handover, Image, METADATA_VERSION, PartitionChangeCounts, Record,
-    Resource,
+    Resource, correct_mirror_links,
 };
 use tokio::sync::{mpsc, oneshot};
 use world::watch;
@@ -73,7 +73,7 @@ impl EventQueueRef {
     ) -> Result<(R, Vec<Handover>), CommitError> {
         self.submit(move |controller, changes| {
             let mut decision = decide(controller, changes);
-            let handovers = controller.defer_handovers(&mut decision.records);
+            let handovers = controller.replication().defer_handovers(&mut decision.records);
             (decision, handovers)
         })
         .await
@@ -105,7 +105,7 @@ impl EventQueueRef {
                 }
             };
             let (Decision { mut records, reply }, handovers) = decide(controller, changes);
-            controller.correct_mirror_links(&mut records);
+            correct_mirror_links(controller.image, &mut records);
             let complete: Completion = Box::new(move |committed| {
                 if committed.is_ok() {
                     pending.add(&handovers);

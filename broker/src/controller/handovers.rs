@@ -110,7 +110,11 @@ async fn hand_over(active: &ActiveController, local: &impl LocalLeaders, leader:
                 attempts
             }
         };
-        match active.control.decide_at_once(move |it| it.complete_handovers(&confirmed)).await {
+        match active
+            .control
+            .decide_at_once(move |it| it.replication().complete_handovers(&confirmed))
+            .await
+        {
             Ok(completed) => pending.remove(&completed),
             Err(error) => {
                 tracing::debug!(%error, "handovers are waiting for the metadata quorum");

@@ -1,6 +1,6 @@
 //! Handles acquisition, renewal, release and expiry of the disruption lease, the cluster-wide lock
-//! for stopping a broker. The rules are in [`engine::metadata::LeaseClock`] and the engine's
-//! [`Controller`]; this module supplies the time.
+//! for stopping a broker. The rules are in [`engine::metadata::LeaseClock`] and
+//! [`engine::metadata::DisruptionControl`]; this module supplies the time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,7 +113,7 @@ async fn acquire(active: &Arc<ActiveController>, lease: Lease) -> Rejection {
     let outcome = active.control.decide(move |controller| {
         let mut ctx = LeaseContext::lock(&ctx);
         let (is_expired, ttl_ms) = (ctx.is_expired(controller), lease.ttl_ms);
-        let decision = controller.acquire_lease(lease, is_expired, &voters);
+        let decision = controller.disruptions().acquire_lease(lease, is_expired, &voters);
         if decision.reply.is_ok() {
             ctx.restart(ttl_ms);
         }
@@ -138,7 +138,8 @@ async fn renew(active: &Arc<ActiveController>, requested: Lease) -> Rejection {
     let outcome = active.control.decide(move |controller| {
         let mut ctx = LeaseContext::lock(&ctx);
         let is_expired = ctx.is_expired(controller);
-        let decision = controller.renew_lease(requested.broker, &requested.holder, is_expired);
+        let decision =
+            controller.disruptions().renew_lease(requested.broker, &requested.holder, is_expired);
         if let (Ok(()), Some(lease)) = (&decision.reply, controller.image.lease()) {
             ctx.restart(lease.ttl_ms);
         }
@@ -148,7 +149,9 @@ async fn renew(active: &Arc<ActiveController>, requested: Lease) -> Rejection {
 }
 
 async fn release(active: &Arc<ActiveController>, requested: Lease) -> Rejection {
-    let release = move |c: &Controller<'_>| c.release_lease(requested.broker, &requested.holder);
+    let release = move |c: &Controller<'_>| {
+        c.disruptions().release_lease(requested.broker, &requested.holder)
+    };
     to_rejection(active.control.decide(release).await)
 }
 
@@ -194,7 +197,7 @@ async fn expire(active: &Arc<ActiveController>) {
         // The lease may have been renewed in the meantime.
         let is_expired = LeaseContext::lock(&ctx).is_expired(controller);
         let no_op = Decision { records: Vec::new(), reply: () };
-        if is_expired { controller.clear_lease() } else { no_op }
+        if is_expired { controller.disruptions().clear_lease() } else { no_op }
     });
     if let Err(error) = outcome.await {
         tracing::debug!(%error, "cannot release the expired disruption lease; will retry");

@@ -47,10 +47,7 @@ pub(crate) async fn apply_min_isr_on_election(active: &ActiveController) {
 }
 
 async fn try_apply(active: &ActiveController) -> bool {
-    #[expect(
-        clippy::redundant_closure_for_method_calls,
-        reason = "the method alone is not general enough over the controller's lifetime"
-    )]
-    let outcome = active.control.decide(|controller| controller.reevaluate_partitions()).await;
+    let outcome =
+        active.control.decide(|controller| controller.replication().reevaluate_partitions()).await;
     outcome.is_ok()
 }

@@ -1,6 +1,6 @@
 //! Delays the ISR removal of a replica that is stopping or being reassigned away, until its
 //! broker's heartbeats show that it knows the new leader.
-//! [`engine::metadata::Controller::pending_isr_removals`] lists the removals that are due.
+//! [`engine::metadata::ReplicationControl::pending_isr_removals`] lists the removals that are due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
@@ -37,8 +37,12 @@ impl PendingIsrRemovals {
         let controller = state.controller();
         let previous = std::mem::take(&mut self.due_since);
         let since = |removal| previous.get(&removal).copied().unwrap_or(state.version);
-        self.due_since =
-            controller.pending_isr_removals().into_iter().map(|it| (it, since(it))).collect();
+        self.due_since = controller
+            .replication()
+            .pending_isr_removals()
+            .into_iter()
+            .map(|it| (it, since(it)))
+            .collect();
     }
 
     /// Whether a broker is stopping or a replica is being reassigned. Unlike computing the
@@ -97,8 +101,10 @@ pub(super) async fn remove_from_isr(active: Arc<ActiveController>, broker: Broke
     if removals.is_empty() {
         return;
     }
-    let outcome =
-        active.control.decide(move |controller| controller.remove_from_isr(&removals)).await;
+    let outcome = active
+        .control
+        .decide(move |controller| controller.replication().remove_from_isr(&removals))
+        .await;
     if let Err(error) = outcome {
         tracing::debug!(
             %broker,

@@ -1,16 +1,13 @@
 //! Advances broker drains and adds missing replicas to internal topics after each metadata change.
-//! See [`Controller::advance_drains`] and [`Controller::expand_internal_topics`].
+//! See [`engine::metadata::DrainControl::advance_drains`] and [`expand_internal_topics`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::metadata::{Capacities, internal_topics_need_replicas};
+use engine::metadata::{Capacities, expand_internal_topics, internal_topics_need_replicas};
 
 use super::{ActiveController, LocalSizes, measure_loads};
 use crate::metadata::{CommitError, State};
-
-#[cfg(doc)]
-use engine::metadata::Controller;
 
 /// The delay between steps, which lets changes accumulate.
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -54,7 +51,8 @@ fn moves_max(state: &State) -> usize {
 
 /// Whether a drain would take a step if all brokers had room.
 fn can_start_moves(state: &State) -> bool {
-    !state.controller().advance_drains(moves_max(state), &Capacities::default()).records.is_empty()
+    let drains = state.controller().drains();
+    !drains.advance_drains(moves_max(state), &Capacities::default()).records.is_empty()
 }
 
 async fn step(
@@ -63,17 +61,12 @@ async fn step(
     local: &impl LocalSizes,
 ) -> Result<(), CommitError> {
     // Leaderships need no space, so they do not wait for the measurement.
-    active.control.decide(|c| c.advance_drains(0, &Capacities::default())).await?;
+    active.control.decide(|c| c.drains().advance_drains(0, &Capacities::default())).await?;
     if can_start_moves(&active.node.state()) {
         let space = Arc::new(measure_loads(active, local).await.space);
         active.set_drain_space(Arc::clone(&space));
         let moves_max = moves_max(state);
-        active.control.decide(move |c| c.advance_drains(moves_max, &space)).await?;
+        active.control.decide(move |c| c.drains().advance_drains(moves_max, &space)).await?;
     }
-    #[expect(
-        clippy::redundant_closure_for_method_calls,
-        reason = "the method alone is not general enough over the controller's lifetime"
-    )]
-    let expanded = active.control.decide(|c| c.expand_internal_topics()).await;
-    expanded
+    active.control.decide(|c| expand_internal_topics(c.image, c.settings)).await
 }

@@ -64,8 +64,8 @@ impl ControllerRequest for BrokerRegistrationRequest {
             // An unfenced broker has sent a heartbeat within its session timeout.
             let predecessor_is_alive = registered.is_some_and(|registered| !registered.fenced);
             let registration = Registration { predecessor_is_alive, ..registration };
-            let unclean = controller.count_unclean_leaderships(&registration);
-            let decision = controller.register_and_bootstrap(&cluster_id, registration);
+            let unclean = controller.brokers().count_unclean_leaderships(&registration);
+            let decision = controller.brokers().register_and_bootstrap(&cluster_id, registration);
             if decision.reply.is_ok() {
                 changes.unclean_elections += unclean;
             }
@@ -126,12 +126,13 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         }
         // Bypass the queue if possible, so that a slow unrelated commit cannot make the broker's
         // leader lease expire.
-        let outcome = match active.control.try_read(move |it| it.heartbeat(heartbeat)).await {
+        let unchanged = active.control.try_read(move |it| it.brokers().heartbeat(heartbeat));
+        let outcome = match unchanged.await {
             Some(reply) => Ok(reply),
             None => {
                 let shared = Arc::clone(active);
                 let outcome = active.control.decide(move |controller| {
-                    let decision = controller.heartbeat(heartbeat);
+                    let decision = controller.brokers().heartbeat(heartbeat);
                     if decision.reply.as_ref().is_ok_and(|reply| !reply.is_fenced) {
                         fenced::clear(&shared, id);
                     }
@@ -237,7 +238,8 @@ impl ControllerRequest for AlterPartitionRequest {
         };
         // A successor may be unable to catch up from a damaged log.
         let reports_damage = pending.iter().any(|it| it.isr.is_empty());
-        let alter = move |it: &Controller<'_>| it.alter_partitions(leader, epoch, pending);
+        let alter =
+            move |it: &Controller<'_>| it.replication().alter_partitions(leader, epoch, pending);
         let outcome = match reports_damage {
             true => active.control.decide_at_once(alter).await,
             false => active.control.decide(alter).await,
@@ -279,11 +281,8 @@ impl ControllerRequest for AlterPartitionRequest {
 
 impl ControllerRequest for AllocateProducerIdsRequest {
     async fn handle(self, active: &Arc<ActiveController>) -> AllocateProducerIdsResponse {
-        #[expect(
-            clippy::redundant_closure_for_method_calls,
-            reason = "the method alone is not general enough over the controller's lifetime"
-        )]
-        let outcome = active.control.decide(|controller| controller.allocate_producer_ids()).await;
+        let outcome =
+            active.control.decide(|controller| controller.brokers().allocate_producer_ids()).await;
         match outcome {
             Ok(block) => AllocateProducerIdsResponse {
                 producer_id_start: block.first,

@@ -181,7 +181,7 @@ async fn fence(active: &Arc<ActiveController>, term: u64, id: BrokerId, epoch: i
         if is_alive || shared.node.leadership().active_term() != Some(term) {
             return Decision { records: Vec::new(), reply: Ok(false) };
         }
-        let Decision { records, reply } = controller.fence_broker(id, epoch, true);
+        let Decision { records, reply } = controller.brokers().fence_broker(id, epoch, true);
         Decision { records, reply: reply.map(|()| true) }
     });
     let outcome = outcome.await;

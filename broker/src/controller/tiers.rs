@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use engine::metadata::CommitTier;
+use engine::metadata::{CommitTier, commit_tier};
 use engine::tier::{ManifestPointer, ObjectId};
 use engine::{BrokerId, LeaderEpoch};
 use wire::{CommitTierRequest, CommitTierResponse, ErrorCode, Str};
@@ -38,8 +38,9 @@ impl ControllerRequest for CommitTierRequest {
                 crc,
             },
         };
-        let decision =
-            active.control.decide(move |controller| controller.commit_tier(leader, epoch, commit));
+        let decision = active
+            .control
+            .decide(move |controller| commit_tier(controller.image, leader, epoch, commit));
         match decision.await {
             Ok(Ok(())) => CommitTierResponse::default(),
             Ok(Err(error)) => error_response(error.code(), error.to_string()),

@@ -1,5 +1,5 @@
 //! Unclean recovery (KIP-966): when no live replica is in the ISR or ELR, asks the replicas for
-//! their log offsets and epochs. [`engine::metadata::Controller::recover`] and `elect_unclean`
+//! their log offsets and epochs. [`engine::metadata::UncleanRecovery::recover`] and `elect_unclean`
 //! choose the new leader.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,7 +92,7 @@ impl PendingElections {
         let previous = std::mem::take(&mut self.since);
         for topic in self.topics.iter().filter_map(|id| state.image.topic_by_id(*id)) {
             for (index, partition) in (0..).zip(&topic.partitions) {
-                if state.controller().is_recoverable(topic, partition) {
+                if state.controller().unclean_recovery().is_recoverable(topic, partition) {
                     let key = (topic.id, index);
                     self.since.insert(key, previous.get(&key).copied().unwrap_or(now));
                 }
@@ -111,7 +111,7 @@ async fn recover(
     let now = active.node.now().tick;
     let ((reports, _), running) = tokio::join!(biased; collect(active, local, since.keys().copied()), running_brokers(active, local));
     let decision = active.control.decide(move |controller| {
-        controller.recover(&reports, |key, broker| {
+        controller.unclean_recovery().recover(&reports, |key, broker| {
             let limit = if running.contains(&broker) { STARTING_WAIT } else { UNRESPONSIVE_WAIT };
             since.get(&key).is_none_or(|since| now < *since + limit)
         })
@@ -170,7 +170,7 @@ pub(crate) async fn elect_unclean(
     };
     let reply = active
         .control
-        .decide(move |it| it.elect_unclean(requested, &reports, validate_only))
+        .decide(move |it| it.unclean_recovery().elect_unclean(requested, &reports, validate_only))
         .await?;
     for ((topic, index), result) in reply.iter().filter(|_| !validate_only) {
         if let Ok(Some(outcome)) = result {
@@ -191,8 +191,9 @@ async fn collect(
     let find = |(topic, index): PartitionKey| state.image.topic_by_id(topic)?.partition(index);
     let mut requests: BTreeMap<BrokerId, DescribeReplicaLogsRequest> = BTreeMap::new();
     for key @ (topic_id, index) in keys {
-        for broker in
-            find(key).into_iter().flat_map(|it| state.controller().replicas_to_compare(it))
+        for broker in find(key)
+            .into_iter()
+            .flat_map(|it| state.controller().unclean_recovery().replicas_to_compare(it))
         {
             let partition = ReplicaLogPartition { topic_id, index, ..Default::default() };
             requests.entry(broker).or_default().partitions.push(partition);

@@ -83,7 +83,7 @@ impl Scrape {
         let quorum = exporter.controller.quorum.progress().await;
         let (state, now) = (exporter.node.state(), exporter.node.now());
         let controller = state.controller();
-        let health = controller.partition_health(exporter.node.id);
+        let health = controller.replication().partition_health(exporter.node.id);
         Self {
             now,
             is_ready: exporter.readiness.is_ready().is_ok(),

@@ -171,7 +171,7 @@ impl Recovery {
         let controller = state.controller();
         let voters = self.info.voters.iter().map(|id| BrokerId(*id));
         let lost_voters: Vec<BrokerId> = voters.filter(|id| *id != self.node).collect();
-        let records = controller.quorum_recovery_records(&lost_voters, id);
+        let records = controller.incarnations().quorum_recovery_records(&lost_voters, id);
         self.state.apply(&records, self.node);
         assert!(
             self.state.version < lineage.first_version(),

@@ -48,6 +48,7 @@ pub(super) fn check(node: &Node, state: &State, data_dir: &Path) -> Result<(), S
         && let Ok(previous) =
             Settings::resolve(stored.clone()).and_then(|it| it.with_dynamic_lenient(&cluster, &own))
         && let Err(refusal) = Controller::new(&state.image, &previous)
+            .settings_guard()
             .check_declared_defaults(&defaults(&state.settings))
     {
         let changed = stored.iter().filter(|(key, value)| current.get(*key) != Some(value));

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::TopicId;
-use engine::metadata::TopicChange;
+use engine::metadata::{TopicChange, complete_remote_deletion, is_unknown_topic};
 use engine::tier::{ObjectName, topic_of, topic_prefix};
 use world::bucket::BucketError;
 
@@ -122,7 +122,7 @@ impl CollectorState {
             // If this commit fails, the next attempt just finds no objects.
             let cleared = active_controller
                 .control
-                .decide(move |controller| controller.complete_remote_deletion(id))
+                .decide(move |controller| complete_remote_deletion(controller.image, id))
                 .await;
             tracing::info!(
                 topic_id = %id,
@@ -175,7 +175,7 @@ impl TieredStorage {
             // Decide through the quorum: a deposed controller may not know of a new topic.
             let is_unknown = active_controller
                 .control
-                .decide(move |controller| controller.is_unknown_topic(id))
+                .decide(move |controller| is_unknown_topic(controller.image, id))
                 .await;
             if !is_unknown.map_err(|error| BucketError::Unavailable(error.to_string()))? {
                 self.abort_old_uploads(id, UPLOAD_AGE_MAX).await;

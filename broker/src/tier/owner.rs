@@ -167,7 +167,7 @@ pub(crate) async fn start_first_incarnation(active_controller: &ActiveController
         // A failed commit is retried in the next round.
         let _ = active_controller
             .control
-            .decide(move |controller| controller.start_first_incarnation(id))
+            .decide(move |controller| controller.incarnations().start_first_incarnation(id))
             .await;
     }
 }

@@ -14,8 +14,8 @@
 //! | `Fetch`, `DelayFetch`, `DeliverFetch`, `Flush` | `broker/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/` |
 //! | `ApplyMetadata` | `broker/src/replica_manager/apply_metadata.rs`: applies the latest state after any delay |
 //! | `ProposeIsr`, `HandleProposal`, `TimeOutProposal` | `broker/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
-//! | `Start` | `broker/src/previous_broker_epoch.rs`, registration in `controller_client/broker_lifecycle.rs`, `engine/metadata/brokers.rs` |
-//! | `Heartbeat`, `Fence`, `Stop` | heartbeats in `controller_client/broker_lifecycle.rs`, `controller/sessions.rs`, `engine/metadata/heartbeat.rs` |
+//! | `Start` | `broker/src/previous_broker_epoch.rs`, registration in `controller_client/broker_lifecycle.rs`, `engine/metadata/brokers/mod.rs` |
+//! | `Heartbeat`, `Fence`, `Stop` | heartbeats in `controller_client/broker_lifecycle.rs`, `controller/sessions.rs`, `engine/metadata/brokers/heartbeat.rs` |
 //! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart in `docs/internals/restarts.md` |
 //! | `ElectPreferred` | `engine/metadata/partitions/elections.rs` |
 //! | `AdvanceTime` | time passes, and followers that have not caught up since count as lagging |

@@ -75,7 +75,8 @@ impl Metadata {
             let partition = node.and_then(|node| node.process.as_ref()?.partition.as_ref());
             partition.is_some_and(|partition| partition.leader_epoch >= it.leader_epoch)
         };
-        let mut removals = Controller::new(&self.image, settings).pending_isr_removals();
+        let mut removals =
+            Controller::new(&self.image, settings).replication().pending_isr_removals();
         removals.retain(has_applied);
         removals
     }
@@ -134,7 +135,7 @@ impl Metadata {
     ) -> i64 {
         let previous = Partition::clone(&self.partition);
         let registration = registration(node, self.image.last_broker_epoch() + 1);
-        let reply = self.decide(settings, mutant, |c| c.register_broker(registration));
+        let reply = self.decide(settings, mutant, |c| c.brokers().register_broker(registration));
         let epoch = reply.expect("the address is known and the id is unique");
         if mutant == Some(Mutant::KeepsLeadingAfterRestart) && previous.leader == Some(node.id) {
             self.set_partition(previous);

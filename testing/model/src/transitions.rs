@@ -63,7 +63,7 @@ impl Replication {
                 let is_alive = state.nodes[idx].process.is_some();
                 state.budget.fencings -= u8::from(is_alive);
                 let epoch = state.metadata.broker(id).epoch;
-                let fence = |c: Controller<'_>| c.fence_broker(id, epoch, true);
+                let fence = |c: Controller<'_>| c.brokers().fence_broker(id, epoch, true);
                 let reply = state.metadata.decide(&self.settings, self.mutant, fence);
                 reply.expect("the broker is registered");
             }
@@ -102,13 +102,15 @@ impl Replication {
                 let replicas = target.iter().map(|id| id.0).collect();
                 let (topic, index) = (TOPIC_NAME.to_owned(), 0);
                 let reassignment = Reassignment { topic, index, replicas: Some(replicas) };
-                let alter = |c: Controller<'_>| c.alter_reassignments(vec![reassignment], true);
+                let alter = |c: Controller<'_>| {
+                    c.replication().alter_reassignments(vec![reassignment], true)
+                };
                 state.metadata.decide(&self.settings, self.mutant, alter);
             }
             Action::RemoveFromIsr => {
                 let isr_removals =
                     state.metadata.pending_isr_removals(&state.nodes, &self.settings);
-                let remove = |c: Controller<'_>| c.remove_from_isr(&isr_removals);
+                let remove = |c: Controller<'_>| c.replication().remove_from_isr(&isr_removals);
                 state.metadata.decide(&self.settings, self.mutant, remove);
             }
             Action::AdvanceTime => {
@@ -180,7 +182,9 @@ impl Replication {
         if self.mutant == Some(Mutant::IgnoresPartitionEpochs) {
             request.partition_epoch = state.metadata.partition.partition_epoch;
         }
-        let alter = |c: Controller<'_>| c.alter_partitions(leader, broker_epoch, vec![request]);
+        let alter = |c: Controller<'_>| {
+            c.replication().alter_partitions(leader, broker_epoch, vec![request])
+        };
         let reply = state.metadata.decide(&self.settings, self.mutant, alter);
         let is_accepted = reply.is_ok_and(|reply| match &reply[0].1 {
             Ok(_) => true,
@@ -225,7 +229,7 @@ impl Replication {
         let (id, epoch, want_shut_down) = (node.id, process.epoch, process.is_stopping);
         let heartbeat = Heartbeat { id, epoch, want_fence: false, want_shut_down, is_caught_up };
         let before = state.metadata.partition.clone();
-        let on_heartbeat = |c: Controller<'_>| c.heartbeat(heartbeat);
+        let on_heartbeat = |c: Controller<'_>| c.brokers().heartbeat(heartbeat);
         let reply = state.metadata.decide(&self.settings, self.mutant, on_heartbeat);
         if reply.expect("the broker epoch is current").should_shut_down {
             state.node_mut(idx).close(self.mutant);
@@ -236,7 +240,7 @@ impl Replication {
     }
 
     fn elect(&self, state: &mut State, election: ElectionType) {
-        let elect = |c: Controller<'_>| c.elect_leaders(election, None);
+        let elect = |c: Controller<'_>| c.replication().elect_leaders(election, None);
         state.metadata.decide(&self.settings, self.mutant, elect);
     }
 

@@ -16,7 +16,7 @@ pub(crate) async fn handle(
     let decision = ctx.controller().control.decide(move |controller| {
         // The request has no broker epoch, so it applies to the latest registration.
         let epoch = controller.image.broker(id).map_or(-1, |broker| broker.epoch);
-        controller.unregister_broker(id, epoch)
+        controller.brokers().unregister_broker(id, epoch)
     });
     let error_response = |code: ErrorCode, reason: String| UnregisterBrokerResponse {
         error_code: error_number(code),

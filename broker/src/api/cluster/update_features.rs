@@ -1,7 +1,7 @@
 //! Handles UpdateFeatures (API key 57): changes finalized feature levels (KIP-584). Either all
 //! updates are applied or none.
 
-use engine::metadata::{FeatureUpdate, UpdateType};
+use engine::metadata::{FeatureUpdate, UpdateType, update_features};
 use wire::update_features::request::FeatureUpdateKey;
 use wire::update_features::response::UpdatableFeatureResult;
 use wire::{ErrorCode, Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -35,8 +35,9 @@ pub(crate) async fn handle(
         updates.push(FeatureUpdate { name, level, update });
     }
     let validate_only = request.validate_only;
-    let update =
-        move |c: &engine::metadata::Controller<'_>| c.update_features(&updates, validate_only);
+    let update = move |c: &engine::metadata::Controller<'_>| {
+        update_features(c.image, &updates, validate_only)
+    };
     match ctx.controller().control.decide(update).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => return error_response(error.code(), &error),

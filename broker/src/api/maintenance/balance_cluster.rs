@@ -44,7 +44,8 @@ pub(crate) async fn handle(
         }
     };
     if let Some(should_run) = should_run {
-        match ctx.controller().control.decide(move |c| c.request_balance(should_run)).await {
+        let request = move |c: &Controller<'_>| c.balancer().request_balance(should_run);
+        match ctx.controller().control.decide(request).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return error_response(error.code(), &error),
             Err(error) => return error_response(error.code(), &error),
@@ -56,9 +57,9 @@ pub(crate) async fn handle(
     // Planning for thousands of partitions would block the shard for too long.
     let plan = move || {
         let State { image, settings, .. } = &*planning_state;
-        let controller = Controller::new(image, settings);
-        let blocker = controller.balance_blocker().or(controller.measurement_blocker(&loads));
-        (controller.plan_balance(&loads, MOVES_MAX), blocker)
+        let balancer = Controller::new(image, settings).balancer();
+        let blocker = balancer.balance_blocker().or(balancer.measurement_blocker(&loads));
+        (balancer.plan_balance(&loads, MOVES_MAX), blocker)
     };
     let (plan, blocker) = blocking(&*ctx.node().world.tasks, Pool::Files, plan).await;
     to_response(&state, &plan, blocker)

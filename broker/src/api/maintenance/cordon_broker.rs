@@ -16,7 +16,7 @@ pub(crate) async fn handle(
     let decision = ctx.controller().control.decide(move |controller| {
         // The request has no broker epoch, so it applies to the latest registration.
         let epoch = controller.image.broker(id).map_or(-1, |broker| broker.epoch);
-        controller.cordon_broker(id, epoch, is_cordoned)
+        controller.brokers().cordon_broker(id, epoch, is_cordoned)
     });
     let error_response = |code: ErrorCode, reason: String| CordonBrokerResponse {
         error_code: error_number(code),

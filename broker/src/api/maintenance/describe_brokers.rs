@@ -41,7 +41,7 @@ pub(crate) async fn handle(
             id,
             broker: Arc::clone(broker),
             load: loads.get(&id).copied().unwrap_or_default(),
-            drain: controller.drain_progress(id, &space),
+            drain: controller.drains().drain_progress(id, &space),
         });
         Decision { records: Vec::new(), reply: statuses.collect::<Vec<_>>() }
     });

@@ -30,7 +30,8 @@ pub(crate) async fn handle(
             );
         }
     };
-    let decision = ctx.controller().decide_and_hand_over(move |c| c.drain_broker(id, drain));
+    let decision =
+        ctx.controller().decide_and_hand_over(move |c| c.drains().drain_broker(id, drain));
     match decision.await {
         Ok(Ok(())) => DrainBrokerResponse { error_message: None, ..Default::default() },
         Ok(Err(DrainBrokerError::Unknown(unknown))) => {

@@ -28,7 +28,7 @@ pub(crate) async fn handle(
     let control = &ctx.controller().control;
     let dry_run = control.decide(move |controller| Decision {
         records: Vec::new(),
-        reply: controller.forget_broker(id, epoch).reply,
+        reply: controller.brokers().forget_broker(id, epoch).reply,
     });
     match dry_run.await {
         Ok(Ok(())) => {}
@@ -38,7 +38,7 @@ pub(crate) async fn handle(
     if let Err(error) = remove_voter(ctx.controller(), id).await {
         return error_response(error.code(), error.to_string());
     }
-    match control.decide(move |controller| controller.forget_broker(id, epoch)).await {
+    match control.decide(move |controller| controller.brokers().forget_broker(id, epoch)).await {
         Ok(Ok(())) => ForgetBrokerResponse { error_message: None, ..Default::default() },
         Ok(Err(error)) => error_response(error.code(), error.to_string()),
         Err(error) => error_response(error.code(), error.to_string()),

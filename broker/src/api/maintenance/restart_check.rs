@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     let broker_ids = request.broker_ids.iter().copied().map(BrokerId).collect();
     let decision = ctx.controller().control.decide(move |controller| Decision {
         records: Vec::new(),
-        reply: controller.restart_check(&broker_ids, &voters),
+        reply: controller.disruptions().restart_check(&broker_ids, &voters),
     });
     let error_response = |code: ErrorCode, reason: &dyn std::fmt::Display| RestartCheckResponse {
         error_code: error_number(code),

@@ -49,7 +49,7 @@ fn broker_problems(ctx: &RequestContext, configs: &Properties) -> BTreeMap<Strin
     if matches!(actor, Actor::Resource(_)) {
         let controller =
             Controller { image: &state.image, settings: &state.settings, actor: &actor };
-        if let Err(refusal) = controller.check_declared_defaults(configs) {
+        if let Err(refusal) = controller.settings_guard().check_declared_defaults(configs) {
             problems.entry("log.retention.ms".to_owned()).or_insert_with(|| refusal.to_string());
         }
     }

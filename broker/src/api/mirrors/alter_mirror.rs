@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     if matches!(change.operation, MirrorOperation::Repair | MirrorOperation::PreviewRepair) {
         return repair(&ctx, &request, change).await;
     }
-    match ctx.controller().control.decide(move |it| it.alter_mirror(&change)).await {
+    match ctx.controller().control.decide(move |it| it.mirrors().alter_mirror(&change)).await {
         Ok(Ok(())) => AlterMirrorResponse::default(),
         Ok(Err(error)) => error_response(&error),
         Err(error) => error_response(&error),
@@ -40,7 +40,8 @@ async fn repair(
         is_preview: change.operation == MirrorOperation::PreviewRepair,
         now_ms: change.now_ms,
     };
-    match ctx.controller().control.decide(move |it| it.repair_mirror(&target)).await {
+    match ctx.controller().control.decide(move |it| it.mirror_repair().repair_mirror(&target)).await
+    {
         Ok(Ok(report)) => AlterMirrorResponse {
             repairs: report.repaired.into_iter().map(Into::into).collect(),
             refused_repairs: report.refused.into_iter().map(Into::into).collect(),

@@ -15,7 +15,8 @@ pub(crate) async fn handle(
     let (changes, validate_only) = (changes(&request), request.validate_only);
     response(
         &request,
-        decide(&ctx, changes.len(), move |it| it.alter_quotas(changes, validate_only)).await,
+        decide(&ctx, changes.len(), move |it| it.security().alter_quotas(changes, validate_only))
+            .await,
     )
 }
 

@@ -1,5 +1,6 @@
 //! Handles AlterOwners (API key 10024): the operator records which resources declare which objects.
 
+use engine::metadata::alter_owners;
 use wire::alter_owners::request::OwnerChange;
 use wire::alter_owners::response::OwnerChangeResult;
 use wire::ownership::{Claim, Object, ObjectKind, Owner, Ownership};
@@ -21,7 +22,7 @@ pub(crate) async fn handle(
     let Some(claims) = request.changes.iter().map(parse).collect() else {
         return failure(ErrorCode::InvalidRequest, &"invalid kind, owner or protection");
     };
-    let results = match ctx.controller().control.decide(|it| it.alter_owners(claims)).await {
+    let results = match ctx.controller().control.decide(|it| alter_owners(it.image, claims)).await {
         Ok(Ok(results)) => results,
         Ok(Err(error)) => return failure(error.code(), &error),
         Err(error) => return failure(error.code(), &error),

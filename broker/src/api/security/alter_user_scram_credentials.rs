@@ -25,7 +25,10 @@ pub(crate) async fn handle(
         ((it.name.as_str().into(), it.mechanism), credential.map(Some))
     });
     let changes: Vec<CredentialChange> = deletions.chain(upsertions).collect();
-    response(&request, decide(&ctx, changes.len(), |it| it.alter_credentials(changes)).await)
+    response(
+        &request,
+        decide(&ctx, changes.len(), |it| it.security().alter_credentials(changes)).await,
+    )
 }
 
 /// Rejects a credential that would never be used, because a static user (from `sasl.jaas.config`)

@@ -10,7 +10,10 @@ use crate::api::context::RequestContext;
 pub(crate) async fn handle(ctx: RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     let acls = acls(&request);
     response(match require_authorizer(&ctx) {
-        Ok(()) => decide(&ctx, acls.len(), |controller| controller.create_local_acls(acls)).await,
+        Ok(()) => {
+            decide(&ctx, acls.len(), |controller| controller.mirror_acls().create_local_acls(acls))
+                .await
+        }
         Err(error) => vec![Err(error); acls.len()],
     })
 }

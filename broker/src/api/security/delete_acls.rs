@@ -12,7 +12,10 @@ use crate::api::context::RequestContext;
 pub(crate) async fn handle(ctx: RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let filters = filters(&request);
     response(match require_authorizer(&ctx) {
-        Ok(()) => decide(&ctx, filters.len(), |controller| controller.delete_acls(filters)).await,
+        Ok(()) => {
+            decide(&ctx, filters.len(), |controller| controller.security().delete_acls(filters))
+                .await
+        }
         Err(error) => vec![Err(error); filters.len()],
     })
 }

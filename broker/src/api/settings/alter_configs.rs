@@ -32,7 +32,8 @@ pub(crate) async fn handle(
     let (validate_only, author) = (request.validate_only, ctx.author());
     let actor = ctx.actor();
     let decision = ctx.controller().control.decide(move |c| {
-        c.with_author(c.acting_for(&actor).alter_configs(changes, validate_only), author.as_ref())
+        let configs = c.acting_for(&actor).configs();
+        configs.with_author(configs.alter_configs(changes, validate_only), author.as_ref())
     });
     match decision.await {
         Ok(results) => {

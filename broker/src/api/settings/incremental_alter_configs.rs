@@ -48,7 +48,7 @@ pub(crate) async fn handle(
     let (validate_only, author) = (request.validate_only, ctx.author());
     let actor = ctx.actor();
     let decision = ctx.controller().control.decide(move |c| {
-        c.acting_for(&actor).incremental_alter_configs_as(
+        c.acting_for(&actor).configs().incremental_alter_configs_as(
             alterations,
             validate_only,
             author.as_ref(),

@@ -25,7 +25,11 @@ pub(crate) async fn handle(
         false => Capacities::default(),
     };
     let pending_results = ctx.controller().control.decide(move |c| {
-        c.alter_reassignments_within(reassignments, allow_replication_factor_change, &space)
+        c.replication().alter_reassignments_within(
+            reassignments,
+            allow_replication_factor_change,
+            &space,
+        )
     });
     let base_response = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change,

@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     let decision = ctx
         .controller()
         .control
-        .decide(move |c| c.create_partitions_on(requested, validate_only, &disks));
+        .decide(move |c| c.topic_creation().create_partitions_on(requested, validate_only, &disks));
     let results = match decision.await {
         Ok(results) => {
             let results = results.into_iter();

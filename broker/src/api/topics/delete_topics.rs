@@ -41,7 +41,7 @@ pub(crate) async fn handle(
     match ctx
         .controller()
         .control
-        .decide(move |c| c.acting_for(&actor).delete_topics(refs, now_ms))
+        .decide(move |c| c.acting_for(&actor).topic_deletion().delete_topics(refs, now_ms))
         .await
     {
         Ok(deleted) => {

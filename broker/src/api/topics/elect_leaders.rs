@@ -68,9 +68,9 @@ async fn elect(
 ) -> Result<UncleanElectionReply, Outcome> {
     let decision = match election_type {
         0 => {
-            let elected = ctx
-                .controller()
-                .decide_and_hand_over(move |c| c.elect_leaders(ElectionType::Preferred, requested));
+            let elected = ctx.controller().decide_and_hand_over(move |c| {
+                c.replication().elect_leaders(ElectionType::Preferred, requested)
+            });
             elected.await.map(|results| {
                 let state = ctx.node().state();
                 let checked = results.into_iter().map(|((topic, index), result)| {

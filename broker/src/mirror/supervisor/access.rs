@@ -154,7 +154,9 @@ impl Supervisor {
             GroupSync { name: Arc::clone(&self.name), groups: groups.collect(), predecessor };
         let security = Arc::clone(&self.node.security);
         let items = self
-            .decide(move |controller| controller.sync_mirror_groups(&sync, &security.config))
+            .decide(move |controller| {
+                controller.mirror_groups().sync_mirror_groups(&sync, &security.config)
+            })
             .await;
         Ok(Pass {
             items: items.map_err(|cause| Problem::new(ProblemReason::GroupsNotCopied, cause))?,
@@ -198,7 +200,8 @@ impl Supervisor {
             groups: groups.into_iter().collect(),
             predecessor: self.predecessor(state).await?,
         };
-        let items = self.decide(move |controller| controller.sync_mirror_acls(&sync)).await;
+        let items =
+            self.decide(move |controller| controller.mirror_acls().sync_mirror_acls(&sync)).await;
         Ok(Pass { items: items.map_err(not_copied)?, ..pass })
     }
 

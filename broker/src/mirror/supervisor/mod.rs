@@ -139,7 +139,7 @@ impl Supervisor {
                 let clean_up = async || {
                     self.release_registry().await;
                     let name = Arc::clone(&self.name);
-                    let _ = self.decide(move |it| it.remove_detached_mirror(&name)).await;
+                    let _ = self.decide(move |it| it.mirrors().remove_detached_mirror(&name)).await;
                 };
                 self.repeat(TOPICS_INTERVAL, clean_up).await;
             }

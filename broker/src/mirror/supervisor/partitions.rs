@@ -302,8 +302,9 @@ impl Supervisor {
                 progress.entry(id.topic).or_default().epochs.insert(id.index, checked);
             }
         }
-        if let Err(error) =
-            self.decide(move |controller| controller.record_mirror_progress(&progress)).await
+        if let Err(error) = self
+            .decide(move |controller| controller.mirrors().record_mirror_progress(&progress))
+            .await
         {
             tracing::debug!(mirror = %self.name, %error, "cannot store progress; the leaders report it again");
         }

@@ -114,7 +114,9 @@ impl Supervisor {
         let mirror = Arc::clone(&self.mirror);
         promotions.now_ms = self.node.now().wall_ms;
         if let Err(error) = self
-            .decide(move |controller| controller.promote_mirror(&name, &mirror, &promotions))
+            .decide(move |controller| {
+                controller.mirrors().promote_mirror(&name, &mirror, &promotions)
+            })
             .await
         {
             tracing::warn!(mirror = %self.name, %error, "cannot promote the mirror's topics; retrying");

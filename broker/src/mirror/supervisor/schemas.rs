@@ -257,7 +257,7 @@ impl Supervisor {
 
     async fn set_holds_registry(&self, holds: bool) -> Result<(), String> {
         let name = Arc::clone(&self.name);
-        self.decide(move |it| it.set_holds_registry(&name, holds)).await
+        self.decide(move |it| it.mirrors().set_holds_registry(&name, holds)).await
     }
 
     /// Lets the registry accept new schemas again.

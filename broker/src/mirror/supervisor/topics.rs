@@ -96,7 +96,9 @@ impl Supervisor {
             let sync = self.read_topics(source, &listing.metadata, names, acls.clone()).await;
             let security = Arc::clone(&self.node.security);
             match self
-                .decide(move |controller| controller.sync_mirror_topics(&sync, &security.config))
+                .decide(move |controller| {
+                    controller.mirror_topics().sync_mirror_topics(&sync, &security.config)
+                })
                 .await
             {
                 Ok(results) => pass.items.extend(results),

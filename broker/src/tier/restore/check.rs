@@ -149,7 +149,7 @@ impl TieredStorage {
         if !self.is_enabled() {
             return self.restore_report(&node);
         }
-        if node.state().controller().awaits_restore() {
+        if node.state().controller().incarnations().awaits_restore() {
             let problem = self
                 .fence_reason()
                 .clone()

@@ -54,7 +54,7 @@ pub(crate) async fn restore(tiers: &Arc<TieredStorage>, active_controller: &Arc<
         active_controller.node.world.clock.sleep(POLL_INTERVAL).await;
         let state = active_controller.node.state();
         let controller = state.controller();
-        if !controller.awaits_restore() {
+        if !controller.incarnations().awaits_restore() {
             return;
         }
         let may_wait = active_controller.node.now().tick < started_at + BROKER_WAIT_TIMEOUT;
@@ -102,7 +102,7 @@ pub(crate) async fn run_read_only_copy(
         let (is_active, state) =
             (active_controller.node.leadership().is_active, active_controller.node.state());
         let controller = state.controller();
-        if !state.image.is_read_only_copy() && !controller.awaits_restore() {
+        if !state.image.is_read_only_copy() && !controller.incarnations().awaits_restore() {
             // Only the active controller can be sure. Other nodes may not have learned yet that the
             // cluster is a copy.
             if is_active {
@@ -193,7 +193,7 @@ impl TieredStorage {
         let missing = {
             let state = active_controller.node.state();
             let controller = state.controller();
-            controller.brokers_missing(&snapshot)
+            controller.incarnations().brokers_missing(&snapshot)
         };
         if missing > 0 && may_wait {
             let minutes = BROKER_WAIT_TIMEOUT.as_secs() / 60;
@@ -211,7 +211,7 @@ impl TieredStorage {
         let source = RestoreSource { image, manifest_pointers: tiers };
         let result = active_controller
             .control
-            .decide(move |controller| controller.restore(&source, incarnation))
+            .decide(move |controller| controller.incarnations().restore(&source, incarnation))
             .await;
         result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
@@ -240,7 +240,7 @@ impl TieredStorage {
         }
         let result = active_controller
             .control
-            .decide(move |controller| controller.sync_read_only_copy(&source))
+            .decide(move |controller| controller.incarnations().sync_read_only_copy(&source))
             .await;
         result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         *last_applied = newest;

@@ -22,13 +22,19 @@ impl Fixture {
         let mut cluster = Cluster::with_brokers(0);
         for (id, rack) in (1..).zip(racks) {
             let registration = Registration { rack: Some((*rack).into()), ..registration(id, 1) };
-            cluster.run(|c| c.register_and_bootstrap(&"test".into(), registration)).unwrap();
+            cluster
+                .run(|c| c.brokers().register_and_bootstrap(&"test".into(), registration))
+                .unwrap();
             cluster.heartbeat(id);
         }
         for (number, (brokers, _)) in topics.iter().enumerate() {
             let mut topic = new_topic(&format!("t{number}"), -1, -1);
             topic.assignments = vec![Assignment { partition: 0, brokers: brokers.to_vec() }];
-            cluster.run(|c| c.create_topics(vec![topic], false)).remove(0).1.unwrap();
+            cluster
+                .run(|c| c.topic_creation().create_topics(vec![topic], false))
+                .remove(0)
+                .1
+                .unwrap();
         }
         Self { cluster, gib: topics.iter().map(|(_, gib)| *gib).collect() }
     }
@@ -64,9 +70,15 @@ impl Fixture {
     }
 
     fn drain_first(&mut self, space: &Capacities) -> Vec<DrainBlocker> {
-        self.cluster.run(|c| c.drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
-        self.cluster.run(|c| c.advance_drains(9, space));
-        self.controller().drain_progress(BrokerId(1), space).unwrap().blockers.into_keys().collect()
+        self.cluster.run(|c| c.drains().drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
+        self.cluster.run(|c| c.drains().advance_drains(9, space));
+        self.controller()
+            .drains()
+            .drain_progress(BrokerId(1), space)
+            .unwrap()
+            .blockers
+            .into_keys()
+            .collect()
     }
 }
 
@@ -74,7 +86,7 @@ impl Fixture {
 fn balancer_names_the_replica_that_does_not_fit() {
     let it = Fixture::new(&["a"; 2], &[(&[1], 80), (&[2], 25), (&[2], 25), (&[2], 25)]);
     let mut loads = it.measure();
-    let plan = it.controller().plan_balance(&loads, 9);
+    let plan = it.controller().balancer().plan_balance(&loads, 9);
     assert_eq!(plan.move_count(), 0);
     assert_eq!(
         plan.no_room.unwrap().to_string(),
@@ -83,7 +95,10 @@ fn balancer_names_the_replica_that_does_not_fit() {
     for size in loads.space.replicas.values_mut().flat_map(BTreeMap::values_mut) {
         size.uploaded = size.bytes - GIB;
     }
-    assert!(it.controller().plan_balance(&loads, 9).move_count() > 0, "copies need no room");
+    assert!(
+        it.controller().balancer().plan_balance(&loads, 9).move_count() > 0,
+        "copies need no room"
+    );
 }
 
 #[test]
@@ -92,7 +107,7 @@ fn nothing_moves_to_or_from_an_unmeasured_broker() {
         let mut it = Fixture::new(&["a"; 2], &[(&[1], 1), (&[1], 1)]);
         let mut loads = it.measure();
         loads.space.unknown.insert(unknown);
-        let round = it.cluster.run(|c| c.advance_balance(&loads, 9));
+        let round = it.cluster.run(|c| c.balancer().advance_balance(&loads, 9));
         assert_eq!(round.blocker, Some(BalanceBlocker::UnknownSpace(unknown)));
         assert_eq!(it.drain_first(&loads.space), [DrainBlocker::UnknownSpace]);
         assert_eq!(it.peaks(), [2, 0]);
@@ -116,7 +131,8 @@ fn requested_reassignments_may_fill_a_broker_but_not_overfill_it() {
             |topic: &str| Reassignment { topic: topic.into(), index: 0, replicas: Some(vec![2]) };
         let requests = vec![to_second("t0"), to_second("t1")];
         let space = it.measure().space;
-        let reply = it.cluster.run(|c| c.alter_reassignments_within(requests, true, &space));
+        let reply =
+            it.cluster.run(|c| c.replication().alter_reassignments_within(requests, true, &space));
         assert_eq!(reply[0].1, Ok(()));
         let error = reply[1].1.as_ref().unwrap_err().to_string();
         assert!(error.starts_with("broker 2 has no room for t1-0"), "{error}");
@@ -133,9 +149,15 @@ fn new_partitions_use_a_full_broker_only_as_a_necessary_follower() {
         (["a", "a", "a"], 3, true),
     ] {
         let mut cluster = Fixture::new(&racks, &[]).cluster;
-        cluster.run(|c| c.create_topics_on(vec![new_topic("t", 3, replicas)], false, &disks));
+        cluster.run(|c| {
+            c.topic_creation().create_topics_on(vec![new_topic("t", 3, replicas)], false, &disks)
+        });
         let more = NewPartitions { topic: "t".to_owned(), count: 6, assignments: None };
-        cluster.run(|c| c.create_partitions_on(vec![more], false, &disks)).remove(0).1.unwrap();
+        cluster
+            .run(|c| c.topic_creation().create_partitions_on(vec![more], false, &disks))
+            .remove(0)
+            .1
+            .unwrap();
         for partition in &cluster.image.topic("t").unwrap().partitions {
             assert_eq!(partition.replicas.contains(&BrokerId(1)), is_needed, "{racks:?}");
             assert_ne!(partition.leader, Some(BrokerId(1)));
@@ -159,7 +181,7 @@ proptest! {
             if is_drain {
                 it.drain_first(&loads.space);
             } else {
-                it.cluster.run(|c| c.advance_balance(&loads, 9));
+                it.cluster.run(|c| c.balancer().advance_balance(&loads, 9));
             }
             for (before, peak) in before.into_iter().zip(it.peaks()) {
                 prop_assert!(peak <= before.max(FILL_MAX_PERCENT), "{before} to {peak}");
@@ -170,7 +192,7 @@ proptest! {
             it.cluster.catch_up();
         }
         if is_drain {
-            let progress = it.controller().drain_progress(BrokerId(1), &it.measure().space).unwrap();
+            let progress = it.controller().drains().drain_progress(BrokerId(1), &it.measure().space).unwrap();
             prop_assert_eq!(progress.is_done, progress.blockers.is_empty());
         }
     }

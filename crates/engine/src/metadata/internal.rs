@@ -1,13 +1,14 @@
 //! The internal topics, in which brokers store their own state.
 
-use config::BrokerConfig;
+use config::{BrokerConfig, Settings};
 
 use super::capacity::Capacities;
-use super::controller::{Controller, Decision};
+use super::decision::Decision;
 use super::image::{Image, Partition};
 use super::maintenance::ReplicaPlacer;
 use super::partitions::{PartitionChangeBuilder, begin_reassignment};
 use super::record::Record;
+use super::topic_settings::TopicSettings;
 use super::topics::NewTopic;
 
 /// The topic that stores groups and their committed offsets.
@@ -101,45 +102,43 @@ fn target_replica_count(topic: &str, broker: &BrokerConfig) -> usize {
     usize::try_from(target_count).expect("the setting is at least 1")
 }
 
-impl Controller<'_> {
-    /// Adds replicas to internal topics, up to the configured number, as brokers become available.
-    /// These topics are created on first use, which may be before most brokers have started, or
-    /// while the cluster has only one.
-    pub fn expand_internal_topics(&self) -> Decision<()> {
-        let mut records = Vec::new();
-        if !internal_topics_need_replicas(self.image, &self.settings.broker) {
-            return Decision { records, reply: () };
-        }
-        // Brokers reserve space for these topics, so even a full one can take them.
-        let unlimited = Capacities::default();
-        let mut placer = ReplicaPlacer::new(self, &unlimited);
-        for name in [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY] {
-            let Some(topic) = self.image.topic(name) else { continue };
-            let target_count = target_replica_count(name, &self.settings.broker);
-            let partitions = (0..).zip(&topic.partitions);
-            for (index, partition) in partitions.filter(|(_, it)| needs_replicas(it, target_count))
-            {
-                let mut replicas = partition.replicas.clone();
-                while replicas.len() < target_count
-                    && let Ok(broker_id) = placer.choose_broker(self.image, &replicas, &replicas, 0)
-                {
-                    replicas.push(broker_id);
-                }
-                if replicas.len() == partition.replicas.len() {
-                    continue;
-                }
-                let change =
-                    PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
-                let next = begin_reassignment(partition, &replicas, change).build();
-                records.extend(next.map(|partition| Record::Partition {
-                    topic_id: topic.id,
-                    index,
-                    partition,
-                }));
-            }
-        }
-        Decision { records, reply: () }
+/// Adds replicas to internal topics, up to the configured number, as brokers become available.
+/// These topics are created on first use, which may be before most brokers have started, or
+/// while the cluster has only one.
+pub fn expand_internal_topics(image: &Image, settings: &Settings) -> Decision<()> {
+    let mut records = Vec::new();
+    if !internal_topics_need_replicas(image, &settings.broker) {
+        return Decision { records, reply: () };
     }
+    // Brokers reserve space for these topics, so even a full one can take them.
+    let unlimited = Capacities::default();
+    let mut placer = ReplicaPlacer::new(image, &unlimited);
+    let topic_settings = TopicSettings::new(image, settings);
+    for name in [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY] {
+        let Some(topic) = image.topic(name) else { continue };
+        let target_count = target_replica_count(name, &settings.broker);
+        let partitions = (0..).zip(&topic.partitions);
+        for (index, partition) in partitions.filter(|(_, it)| needs_replicas(it, target_count)) {
+            let mut replicas = partition.replicas.clone();
+            while replicas.len() < target_count
+                && let Ok(broker_id) = placer.choose_broker(image, &replicas, &replicas, 0)
+            {
+                replicas.push(broker_id);
+            }
+            if replicas.len() == partition.replicas.len() {
+                continue;
+            }
+            let change =
+                PartitionChangeBuilder::new(image, partition, topic_settings.min_isr(topic));
+            let next = begin_reassignment(partition, &replicas, change).build();
+            records.extend(next.map(|partition| Record::Partition {
+                topic_id: topic.id,
+                index,
+                partition,
+            }));
+        }
+    }
+    Decision { records, reply: () }
 }
 
 #[cfg(test)]
@@ -154,7 +153,7 @@ mod tests {
     }
 
     fn join(cluster: &mut Cluster, id: i32) {
-        cluster.run(|c| c.register_broker(registration(id, 1))).unwrap();
+        cluster.run(|c| c.brokers().register_broker(registration(id, 1))).unwrap();
         cluster.heartbeat(id);
     }
 
@@ -163,15 +162,15 @@ mod tests {
         let mut cluster = Cluster::with_brokers(1);
         cluster.create(CONSUMER_OFFSETS, 2, 1);
         cluster.create("orders", 1, 1);
-        cluster.run(|c| c.expand_internal_topics());
+        cluster.run(|c| expand_internal_topics(c.image, c.settings));
         assert_eq!(replica_counts(&cluster), [1, 1], "there is no other broker");
         for (id, expected) in [(2, 2), (3, 2)] {
             join(&mut cluster, id);
-            cluster.run(|c| c.expand_internal_topics());
+            cluster.run(|c| expand_internal_topics(c.image, c.settings));
             assert_eq!(replica_counts(&cluster), [expected; 2], "one reassignment at a time");
         }
         cluster.catch_up();
-        cluster.run(|c| c.expand_internal_topics());
+        cluster.run(|c| expand_internal_topics(c.image, c.settings));
         assert_eq!(replica_counts(&cluster), [3, 3]);
         cluster.catch_up();
         join(&mut cluster, 4);

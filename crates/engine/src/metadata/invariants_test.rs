@@ -14,6 +14,7 @@ use super::{
     Reassignment, Record, Registration, Resource, SupportedFeature, TopicRef, UpdateType,
 };
 use crate::ids::{BrokerId, LeaderEpoch};
+use crate::metadata::{commit_tier, complete_remote_deletion, update_features};
 use crate::tier::{ManifestPointer, ObjectId};
 
 /// A metadata image and the records that produced it.
@@ -30,7 +31,9 @@ impl Cluster {
         let settings = Settings::resolve(Properties::new()).unwrap();
         let mut cluster = Self { image: Image::default(), settings, log: Vec::new() };
         for id in 1..=brokers {
-            cluster.run(|c| c.register_and_bootstrap(&"test".into(), registration(id, 1))).unwrap();
+            cluster
+                .run(|c| c.brokers().register_and_bootstrap(&"test".into(), registration(id, 1)))
+                .unwrap();
             cluster.heartbeat(id);
         }
         cluster
@@ -41,7 +44,7 @@ impl Cluster {
         let (want_fence, want_shut_down) = (false, false);
         let (id, epoch) = (BrokerId(id), self.epoch(id));
         let heartbeat = Heartbeat { id, epoch, want_fence, want_shut_down, is_caught_up: true };
-        self.run(|controller| controller.heartbeat(heartbeat)).unwrap();
+        self.run(|controller| controller.brokers().heartbeat(heartbeat)).unwrap();
     }
 
     fn epoch(&self, id: i32) -> i64 {
@@ -105,7 +108,8 @@ impl Cluster {
             isr: isr.iter().map(|id| (BrokerId(*id), self.epoch(*id))).collect(),
         };
         let epoch = self.epoch(leader);
-        let reply = self.run(|c| c.alter_partitions(BrokerId(leader), epoch, vec![request]));
+        let reply =
+            self.run(|c| c.replication().alter_partitions(BrokerId(leader), epoch, vec![request]));
         reply.unwrap().remove(0).1.map(|_| ())
     }
 
@@ -114,7 +118,7 @@ impl Cluster {
     pub(super) fn catch_up(&mut self) {
         for (leader, request) in self.proposals() {
             let epoch = self.epoch(leader.0);
-            self.run(|c| c.alter_partitions(leader, epoch, vec![request])).unwrap();
+            self.run(|c| c.replication().alter_partitions(leader, epoch, vec![request])).unwrap();
         }
         self.apply_isr_removals();
     }
@@ -122,8 +126,8 @@ impl Cluster {
     /// Applies all pending ISR removals, as if every broker had confirmed the leadership changes.
     pub(super) fn apply_isr_removals(&mut self) {
         let controller = Controller::new(&self.image, &self.settings);
-        let removals = controller.pending_isr_removals();
-        self.run(|c| c.remove_from_isr(&removals));
+        let removals = controller.replication().pending_isr_removals();
+        self.run(|c| c.replication().remove_from_isr(&removals));
     }
 
     /// Builds a proposal for each partition with a leader, whose ISR is all live replicas.
@@ -177,7 +181,8 @@ impl Cluster {
     /// Creates a topic, and asserts that this succeeds.
     pub(super) fn create(&mut self, name: &str, partitions: i32, replicas: i16) {
         let topic = new_topic(name, partitions, replicas);
-        let reply = self.run(|controller| controller.create_topics(vec![topic], false));
+        let reply =
+            self.run(|controller| controller.topic_creation().create_topics(vec![topic], false));
         assert!(reply[0].1.is_ok(), "{reply:?}");
     }
 
@@ -396,25 +401,31 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
             let configs = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
             let random_bits = [random_bits, random_bits];
             let topic = NewTopic { configs, random_bits, ..new_topic(&name, partitions, replicas) };
-            cluster.run(|controller| controller.create_topics(vec![topic], false));
+            cluster.run(|controller| controller.topic_creation().create_topics(vec![topic], false));
         }
         Event::Delete { name } => {
-            cluster.run(|controller| controller.delete_topics(vec![TopicRef::Name(name)], 0));
+            cluster.run(|controller| {
+                controller.topic_deletion().delete_topics(vec![TopicRef::Name(name)], 0)
+            });
         }
         Event::Grow { name, count } => {
             let request = NewPartitions { topic: name, count, assignments: None };
-            cluster.run(|controller| controller.create_partitions(vec![request], false));
+            cluster.run(|controller| {
+                controller.topic_creation().create_partitions(vec![request], false)
+            });
         }
         Event::Replace { name, key, value } => {
             let resource = Resource::Topic(name.into());
             let request = AlterConfigs { resource, configs: vec![(key, Some(value))] };
-            cluster.run(|controller| controller.alter_configs(vec![request], false));
+            cluster.run(|controller| controller.configs().alter_configs(vec![request], false));
         }
         Event::Patch { name, operation, key, value } => {
             let resource = Resource::Topic(name.into());
             let changes = vec![ConfigChange { key, operation, value }];
             let request = IncrementalAlterConfigs { resource, changes };
-            cluster.run(|controller| controller.incremental_alter_configs(vec![request], false));
+            cluster.run(|controller| {
+                controller.configs().incremental_alter_configs(vec![request], false)
+            });
         }
         Event::Restart { id, incarnation, logs_complete, has_new_disk } => {
             let previous_epoch =
@@ -422,22 +433,22 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
             let mut request = registration(id, incarnation);
             request.previous_epoch = if logs_complete { previous_epoch } else { -1 };
             request.directory.0[0] = u8::from(has_new_disk);
-            cluster.run(|controller| controller.register_broker(request)).unwrap();
+            cluster.run(|controller| controller.brokers().register_broker(request)).unwrap();
         }
         Event::Heartbeat { id, want_fence, want_shut_down } => {
             let Some((id, epoch)) = cluster.id_and_epoch(id) else { return };
             let is_caught_up = true;
             let heartbeat = Heartbeat { id, epoch, want_fence, want_shut_down, is_caught_up };
-            cluster.run(|controller| controller.heartbeat(heartbeat)).unwrap();
+            cluster.run(|controller| controller.brokers().heartbeat(heartbeat)).unwrap();
         }
         Event::Fence { id, fenced } => {
             let Some((id, epoch)) = cluster.id_and_epoch(id) else { return };
-            cluster.run(|controller| controller.fence_broker(id, epoch, fenced)).unwrap();
+            cluster.run(|controller| controller.brokers().fence_broker(id, epoch, fenced)).unwrap();
         }
         Event::Unregister { id } => {
             let Some((id, epoch)) = cluster.id_and_epoch(id) else { return };
             // Fails if the broker is running.
-            let _ = cluster.run(|controller| controller.unregister_broker(id, epoch));
+            let _ = cluster.run(|controller| controller.brokers().unregister_broker(id, epoch));
         }
         Event::Propose { name, index, isr } => {
             let Some(partition) = cluster.image.partition(&name, index) else { return };
@@ -451,41 +462,50 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
                 isr: isr.iter().map(|id| (BrokerId(*id), epoch(*id))).collect(),
             };
             let epoch = epoch(leader.0);
-            cluster.run(|c| c.alter_partitions(leader, epoch, vec![request])).unwrap();
+            cluster
+                .run(|c| c.replication().alter_partitions(leader, epoch, vec![request]))
+                .unwrap();
         }
         Event::Elect { election } => {
-            cluster.run(|controller| controller.elect_leaders(election, None));
+            cluster.run(|controller| controller.replication().elect_leaders(election, None));
         }
         Event::Reassign { name, index, replicas } => {
             let request = Reassignment { topic: name, index, replicas };
-            cluster.run(|controller| controller.alter_reassignments(vec![request], true));
+            cluster.run(|controller| {
+                controller.replication().alter_reassignments(vec![request], true)
+            });
         }
-        Event::ReevaluatePartitions => cluster.run(|controller| controller.reevaluate_partitions()),
+        Event::ReevaluatePartitions => {
+            cluster.run(|controller| controller.replication().reevaluate_partitions());
+        }
         Event::ApplyIsrRemovals => cluster.apply_isr_removals(),
         Event::Drain { id, drain } => {
             // Fails if the broker is not registered.
-            let _ = cluster.run(|controller| controller.drain_broker(BrokerId(id), drain));
+            let _ = cluster.run(|controller| controller.drains().drain_broker(BrokerId(id), drain));
         }
         Event::AdvanceDrains => {
-            cluster.run(|controller| controller.advance_drains(2, &super::Capacities::default()));
+            cluster.run(|controller| {
+                controller.drains().advance_drains(2, &super::Capacities::default())
+            });
         }
         Event::Balance { is_requested } => {
-            let _ = cluster.run(|controller| controller.request_balance(is_requested));
-            cluster.run(|controller| controller.advance_balance(&Loads::default(), 2));
+            let _ = cluster.run(|controller| controller.balancer().request_balance(is_requested));
+            cluster.run(|controller| controller.balancer().advance_balance(&Loads::default(), 2));
         }
         Event::RestorePreferredLeaders { percentage } => {
-            cluster.run(|controller| controller.restore_preferred_leaders(percentage));
+            cluster.run(|controller| controller.balancer().restore_preferred_leaders(percentage));
         }
         Event::Lease { id, is_expired } => {
             let lease = Lease { broker: BrokerId(id), holder: "a".into(), ttl_ms: 1000 };
             // Fails if the lease is held or the restart check does not pass.
-            let _ = cluster.run(|controller| controller.acquire_lease(lease, is_expired, &[]));
+            let _ = cluster
+                .run(|controller| controller.disruptions().acquire_lease(lease, is_expired, &[]));
         }
         Event::Level { level, update } => {
             let name = METADATA_VERSION.to_owned();
             let update = FeatureUpdate { name, level, update };
             // Fails if the direction is wrong or state would be lost.
-            let _ = cluster.run(|controller| controller.update_features(&[update], false));
+            let _ = cluster.run(|controller| update_features(controller.image, &[update], false));
         }
         Event::CommitManifest { name, index, uploaded, expired } => {
             let Some(topic) = cluster.image.topic(&name) else { return };
@@ -506,15 +526,15 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
             let request = CommitTier { topic_id: topic.id, index, pointer };
             let epoch = cluster.epoch(leader.0);
             // Fails if an offset would decrease or the metadata level is too low.
-            let _ = cluster.run(|controller| controller.commit_tier(leader, epoch, request));
+            let _ = cluster.run(|controller| commit_tier(controller.image, leader, epoch, request));
         }
         Event::CompleteRemoteDeletion => {
             let Some(topic_id) = cluster.image.pending_remote_deletions().next() else { return };
-            cluster.run(|controller| controller.complete_remote_deletion(topic_id));
+            cluster.run(|controller| complete_remote_deletion(controller.image, topic_id));
         }
         Event::ProducerIds => {
             let before = cluster.image.next_producer_id();
-            let block = cluster.run(|controller| controller.allocate_producer_ids());
+            let block = cluster.run(|controller| controller.brokers().allocate_producer_ids());
             assert_eq!((block.first, block.first + block.len), (before, before + 1000));
         }
     }

@@ -1,15 +1,15 @@
 //! Cluster metadata: topics, partitions, brokers, settings and producer IDs.
 //!
 //! ```text
-//! request ──▶ Controller::…(request) ──▶ Decision { records, reply }
+//! request ──▶ a part of Controller ────▶ Decision { records, reply }
 //!                 reads Image                  │
 //!                                              ▼  the broker appends the records to the fsynced
 //!             Arc<Image> ◀── Image::apply ◀── metadata log, and only then sends the reply
 //! ```
 //!
-//! The state changes only through [`Record`]s. [`Controller`] makes decisions without changing the
-//! state, and [`Image::apply`] changes the state without making decisions, so replaying the records
-//! rebuilds the image. A snapshot is also a list of records: see [`Image::to_records`].
+//! The state changes only through [`Record`]s. The parts of [`Controller`] make decisions without
+//! changing the state, and [`Image::apply`] changes the state without making decisions, so replaying
+//! the records rebuilds the image. A snapshot is also a list of records: see [`Image::to_records`].
 //!
 //! The `broker` crate implements the metadata log, broker sessions and Kafka error codes. Each
 //! operation here has its own error enum, which that crate maps to error codes in one place.
@@ -20,9 +20,9 @@ mod capacity;
 mod codec;
 mod configs;
 mod controller;
+mod decision;
+mod feature_updates;
 mod features;
-mod health;
-mod heartbeat;
 mod image;
 mod incarnation;
 mod internal;
@@ -36,59 +36,67 @@ mod partitions;
 pub mod placement;
 mod record;
 mod security;
+mod topic_settings;
 mod topics;
 
 pub use brokers::{
-    ProducerIdBlock, RegisterBrokerError, Registration, UnknownBroker, UnregisterBrokerError,
+    ClusterControl, ForgetBrokerError, Heartbeat, HeartbeatReply, ProducerIdBlock,
+    RegisterBrokerError, Registration, UnregisterBrokerError,
 };
 pub use capacity::{BrokerSpace, Capacities, Disks, NoRoom, ReplicaSize};
 pub use codec::DecodeRecordError;
 pub use configs::{
-    AlterConfigs, AlterConfigsError, AlterConfigsReply, Author, ConfigChange, ConfigOperation,
-    DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, IncrementalAlterConfigs,
+    AlterConfigs, AlterConfigsError, AlterConfigsReply, Author, ConfigChange, ConfigControl,
+    ConfigOperation, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, IncrementalAlterConfigs,
 };
-pub use controller::{Controller, Decision};
+pub use controller::Controller;
+pub use decision::Decision;
+pub use feature_updates::{
+    FeatureProblem, FeatureUpdate, UpdateFeaturesError, UpdateType, update_features,
+};
 pub use features::{
-    FEATURES, Feature, FeatureProblem, FeatureUpdate, GROUP_VERSION, LEVEL_JOURNAL, LEVEL_MIRRORS,
-    LEVEL_PROTECTION, LevelTooLow, METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION,
-    STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION, UpdateFeaturesError, UpdateType,
+    FEATURES, Feature, GROUP_VERSION, LEVEL_JOURNAL, LEVEL_MIRRORS, LEVEL_PROTECTION, LevelTooLow,
+    METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION, SupportedFeature,
+    TRANSACTION_VERSION,
 };
-pub use health::{PartitionChangeCounts, PartitionHealth};
-pub use heartbeat::{Heartbeat, HeartbeatReply};
 pub use image::{
-    Adoption, Broker, CommonEnd, Deletion, Drain, FormerMirror, FormerName, Image, Lease,
-    LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink, MirrorPart, NameHistory,
-    Partition, ProducerIdJump, Promotion, TombstoneRetention, Topic, TopicChange, hidden_name,
-    visible_name,
+    Adoption, Broker, BrokerLoad, CommonEnd, Deletion, Drain, FormerMirror, FormerName, Image,
+    Lease, LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink, MirrorPart, NameHistory,
+    Partition, ProducerIdJump, Promotion, TombstoneRetention, Topic, TopicChange, UnknownBroker,
+    broker_loads, hidden_name, visible_name,
 };
 pub use incarnation::{
-    ClusterIncarnation, RestoreError, RestoreSource, RestoredTopic, is_epoch_skip,
+    ClusterIncarnation, IncarnationControl, RestoreError, RestoreSource, RestoredTopic,
+    is_epoch_skip,
 };
 pub use internal::{
-    CONSUMER_OFFSETS, SCHEMA_REGISTRY, TRANSACTION_STATE, internal_topics_need_replicas,
-    is_internal, new_internal_topic,
+    CONSUMER_OFFSETS, SCHEMA_REGISTRY, TRANSACTION_STATE, expand_internal_topics,
+    internal_topics_need_replicas, is_internal, new_internal_topic,
 };
 pub use maintenance::{
-    AcquireLeaseError, BrokerLoad, DrainBlocker, DrainBrokerError, DrainProgress,
-    ForgetBrokerError, LeaseClock, NotHeld, RestartCheck, RestartImpact, Voter, broker_loads,
+    AcquireLeaseError, DisruptionControl, DrainBlocker, DrainBrokerError, DrainControl,
+    DrainProgress, LeaseClock, NotHeld, RestartCheck, RestartImpact, Voter,
 };
 pub use mirrors::{
-    AclSync, AlterMirror, CheckedEpoch, GroupSync, LogBounds, MirrorError, Promotions,
-    RepairReport, RepairTarget, SourceAcls, SourceGroupSettings, SourceTopic, TopicProgress,
-    TopicSync,
+    AclSync, AlterMirror, CheckedEpoch, GroupSync, LogBounds, MirrorAcls, MirrorControl,
+    MirrorError, MirrorGroups, MirrorRepair, MirrorTopics, Promotions, RepairReport, RepairTarget,
+    SourceAcls, SourceGroupSettings, SourceTopic, TopicProgress, TopicSync, correct_mirror_links,
 };
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};
-pub use ownership::Refusal;
+pub use ownership::{Refusal, SettingsGuard, alter_owners};
 pub use partitions::{
     AlterPartition, AlterPartitionError, AlterPartitionReply, CommitTier, CommitTierError,
     ElectLeaderError, ElectLeadersReply, ElectionType, Handover, HandoverAttempt, LogReport,
-    LogReports, LogSummary, PendingIsrRemoval, ReassignError, ReassignReply, Reassignment,
-    RecoveryOutcome, UncleanElectionReply,
+    LogReports, LogSummary, PartitionChangeCounts, PartitionHealth, PendingIsrRemoval,
+    ReassignError, ReassignReply, Reassignment, RecoveryOutcome, ReplicationControl,
+    UncleanElectionReply, UncleanRecovery, commit_tier, complete_remote_deletion, is_unknown_topic,
 };
 pub use record::{Record, Resource, ResourceError, Subject};
-pub use security::{CredentialChange, NAME_BYTES_MAX, QuotaChange, SecurityError, SecurityResults};
+pub use security::{
+    CredentialChange, NAME_BYTES_MAX, QuotaChange, SecurityControl, SecurityError, SecurityResults,
+};
 pub use topics::{
     Assignment, CreatePartitionsError, CreateTopicError, CreatedTopic, DeleteTopicError,
-    DeletedTopic, MAX_PARTITIONS_PER_REQUEST, NewPartitions, NewTopic, TooManyPartitions, TopicRef,
-    Undelete, UndeleteError,
+    DeletedTopic, MAX_PARTITIONS_PER_REQUEST, NewPartitions, NewTopic, TooManyPartitions,
+    TopicCreation, TopicDeletion, TopicRef, Undelete, UndeleteError,
 };

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, TopicId};
 
 /// A broker that can accept replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +126,12 @@ fn choose_replicas(
         chosen.push(remaining.remove(position));
     }
     chosen.iter().map(|candidate| candidate.id).collect()
+}
+
+/// Derives the start of a topic's round-robin placement from its ID.
+pub(super) fn placement_start(id: TopicId) -> u64 {
+    let [.., a, b, c, d] = id.0;
+    u64::from(u32::from_be_bytes([a, b, c, d]))
 }
 
 #[cfg(test)]

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use wire::acl::{Acl, AclFilter, CLUSTER_NAME, PatternType, ResourceType};
-use wire::ownership::{Change, Object, ObjectKind};
+use wire::ownership::{Actor, Change, Object, ObjectKind};
 
+use super::decision::Decision;
 use super::features::LEVEL_SECURITY;
-use super::{Controller, Decision, LevelTooLow, Record, Refusal};
+use super::image::Image;
+use super::ownership::revoked_orphans;
+use super::{LevelTooLow, Record, Refusal};
 use crate::security::{
     Credential, CredentialKey, Entity, QuotaKind, Rate, SecurityRecord, parse_network,
 };
@@ -64,7 +67,20 @@ pub type SecurityResults<T> = Vec<Result<T, SecurityError>>;
 const UNKNOWN_CODE: SecurityError =
     SecurityError::Invalid("invalid resource type, pattern type, operation or permission");
 
-impl Controller<'_> {
+/// Decides ACLs, SCRAM credentials and quotas.
+///
+/// Invariant: an item of a request that is refused adds no record.
+#[derive(Clone, Copy, Debug)]
+pub struct SecurityControl<'a> {
+    image: &'a Image,
+    actor: &'a Actor,
+}
+
+impl<'a> SecurityControl<'a> {
+    pub(super) fn new(image: &'a Image, actor: &'a Actor) -> Self {
+        Self { image, actor }
+    }
+
     /// Creates ACLs. An entry is `None` if the request had an invalid resource type, pattern type,
     /// operation or permission.
     pub fn create_acls(&self, acls: Vec<Option<Acl>>) -> Decision<SecurityResults<()>> {
@@ -196,14 +212,17 @@ impl Controller<'_> {
     ) -> Decision<SecurityResults<T>> {
         let (count, mut records) = (items.len(), Vec::new());
         let results = items.into_iter().map(|item| {
-            self.require_level(LEVEL_SECURITY)?;
+            self.image.require_level(LEVEL_SECURITY)?;
             check_limit(count, MAX_CHANGES_PER_REQUEST, "changes per request")?;
-            decide(item, &mut records)
+            let before = records.len();
+            let result = decide(item, &mut records);
+            assert!(result.is_ok() || records.len() == before, "a refused item adds no record");
+            result
         });
         let reply = results.collect();
         let mut records: Vec<Record> = records.into_iter().map(Record::Security).collect();
         if !records.is_empty() {
-            records.extend(self.revoked_orphans(&records));
+            records.extend(revoked_orphans(self.image, &records));
         }
         Decision { records, reply }
     }
@@ -264,7 +283,7 @@ fn check_limit(count: usize, limit: usize, subject: &'static str) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{Image, METADATA_VERSION};
+    use crate::metadata::{Controller, METADATA_VERSION};
 
     fn at_level<T>(level: i16, decide: impl FnOnce(&Controller<'_>) -> T) -> T {
         let image =
@@ -290,9 +309,11 @@ mod tests {
                 server_key: vec![3],
             };
             [
-                it.create_acls(vec![acl(["t", "User:a", "::1"])]).records,
-                it.alter_credentials(vec![(("a".into(), 1), Ok(Some(credential)))]).records,
-                it.alter_quotas(quota("user", "request_percentage", 0.5), false).records,
+                it.security().create_acls(vec![acl(["t", "User:a", "::1"])]).records,
+                it.security()
+                    .alter_credentials(vec![(("a".into(), 1), Ok(Some(credential)))])
+                    .records,
+                it.security().alter_quotas(quota("user", "request_percentage", 0.5), false).records,
             ]
             .concat()
         };
@@ -311,18 +332,19 @@ mod tests {
     fn invalid_changes_are_refused() {
         at_level(4, |it| {
             for decision in [
-                it.create_acls(vec![
+                it.security().create_acls(vec![
                     None,
                     acl(["", "User:a", "*"]),
                     acl(["t", "a", "*"]),
                     acl(["t", "User:a", "10.0.0.0/33"]),
                 ]),
-                it.create_acls(vec![acl(["t", "User:a", "*"]); MAX_CHANGES_PER_REQUEST + 1]),
-                it.alter_credentials(vec![(("unknown".into(), 1), Ok(None))]),
-                it.alter_quotas(quota("user", "producer_byte_rate", 0.0), false),
-                it.alter_quotas(quota("user", "request_percentage", f64::NAN), false),
-                it.alter_quotas(quota("ip", "producer_byte_rate", 1.0), false),
-                it.alter_quotas(quota("group", "producer_byte_rate", 1.0), false),
+                it.security()
+                    .create_acls(vec![acl(["t", "User:a", "*"]); MAX_CHANGES_PER_REQUEST + 1]),
+                it.security().alter_credentials(vec![(("unknown".into(), 1), Ok(None))]),
+                it.security().alter_quotas(quota("user", "producer_byte_rate", 0.0), false),
+                it.security().alter_quotas(quota("user", "request_percentage", f64::NAN), false),
+                it.security().alter_quotas(quota("ip", "producer_byte_rate", 1.0), false),
+                it.security().alter_quotas(quota("group", "producer_byte_rate", 1.0), false),
             ] {
                 assert!(decision.records.is_empty() && decision.reply.iter().all(Result::is_err));
             }

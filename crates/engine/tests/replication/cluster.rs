@@ -132,7 +132,7 @@ impl Cluster {
             random_bits: [1, 0],
             ..NewTopic::default()
         };
-        let created = cluster.decide(|c| c.create_topics(vec![topic], false));
+        let created = cluster.decide(|c| c.topic_creation().create_topics(vec![topic], false));
         assert!(created[0].1.is_ok());
         cluster.apply(Event::HealthyRound);
         cluster
@@ -229,7 +229,7 @@ impl Cluster {
             Event::Fence(node_index) => {
                 let id = BrokerId(i32::try_from(node_index).unwrap());
                 if let Some(epoch) = self.image.broker(id).map(|broker| broker.epoch) {
-                    self.decide(|c| c.fence_broker(id, epoch, true)).unwrap();
+                    self.decide(|c| c.brokers().fence_broker(id, epoch, true)).unwrap();
                 }
             }
             Event::Kill(node_index) => self.nodes[node_index].process = None,
@@ -248,7 +248,7 @@ impl Cluster {
             }
             Event::Flush(node_index) => self.nodes[node_index].disk.flush(),
             Event::ElectPreferred => {
-                self.decide(|c| c.elect_leaders(ElectionType::Preferred, None));
+                self.decide(|c| c.replication().elect_leaders(ElectionType::Preferred, None));
             }
             Event::Reassign(node_index, to, len) => {
                 let ids = (0..2 + len).map(|step| (node_index + step * to) % 4);
@@ -256,7 +256,7 @@ impl Cluster {
                 let (topic, index) = ("t".to_owned(), 0);
                 let pending =
                     Reassignment { topic, index, replicas: (len < 2).then_some(replicas) };
-                self.decide(|c| c.alter_reassignments(vec![pending], true));
+                self.decide(|c| c.replication().alter_reassignments(vec![pending], true));
             }
             Event::RemoveLeader => self.remove_leader(),
             Event::ReassignDuringProposal(to) => {
@@ -374,7 +374,7 @@ impl Cluster {
         let others = partition.replicas.iter().filter(|id| **id != leader).map(|id| id.0).collect();
         let (topic, index) = ("t".to_owned(), 0);
         let pending = Reassignment { topic, index, replicas: Some(others) };
-        self.decide(|c| c.alter_reassignments(vec![pending], true));
+        self.decide(|c| c.replication().alter_reassignments(vec![pending], true));
         self.apply(Event::ApplyMetadata(node_index, usize::MAX));
         for id in partition.replicas.repeat(2) {
             self.apply(Event::Replicate(usize::try_from(id.0).unwrap()));
@@ -397,7 +397,7 @@ impl Cluster {
         let slot = slot % self.proposals.len();
         let (leader, epoch) = (self.proposals[slot].leader, self.proposals[slot].broker_epoch);
         let request = self.proposals[slot].request.clone();
-        let reply = self.decide(|c| c.alter_partitions(leader, epoch, vec![request]));
+        let reply = self.decide(|c| c.replication().alter_partitions(leader, epoch, vec![request]));
         let ignores = self.fault == Fault::TreatsLeaderChangeAsRejection;
         let is_applied = reply.is_ok_and(|reply| match &reply[0].1 {
             Ok(_) => true,
@@ -461,7 +461,7 @@ impl Cluster {
             predecessor_is_alive: false,
             is_controller_only: false,
         };
-        let epoch = self.decide(|c| c.register_broker(registration)).unwrap();
+        let epoch = self.decide(|c| c.brokers().register_broker(registration)).unwrap();
         if std::mem::take(&mut self.nodes[node_index].may_have_lost_records) {
             self.nodes.iter_mut().for_each(|node| node.disk.flush());
         }
@@ -478,7 +478,7 @@ impl Cluster {
         let heartbeat =
             Heartbeat { id: node.id, epoch, want_fence: false, want_shut_down, is_caught_up };
         self.complete_isr_removals();
-        let reply = self.decide(|c| c.heartbeat(heartbeat));
+        let reply = self.decide(|c| c.brokers().heartbeat(heartbeat));
         if reply.is_ok_and(|reply| reply.should_shut_down) {
             self.nodes[node_index].disk.flush();
             self.nodes[node_index].process = None;
@@ -488,14 +488,14 @@ impl Cluster {
     /// Completes the pending ISR removals of brokers that have applied their leadership change.
     fn complete_isr_removals(&mut self) {
         let (image, settings) = (&self.image, &self.settings);
-        let mut removals = Controller::new(image, settings).pending_isr_removals();
+        let mut removals = Controller::new(image, settings).replication().pending_isr_removals();
         let is_caught_up = |node: &Node| {
             node.process.as_ref().is_some_and(|it| it.applied == self.decisions.len())
         };
         let has_applied =
             |id: BrokerId| self.nodes.iter().any(|it| it.id == id && is_caught_up(it));
         removals.retain(|it| has_applied(it.broker));
-        self.decide(|c| c.remove_from_isr(&removals));
+        self.decide(|c| c.replication().remove_from_isr(&removals));
     }
 
     /// Whether another machine may crash. Only one may be down at a time: the previous one must

@@ -151,8 +151,8 @@ proptest! {
             let undelete = Undelete { id, name: name.into(), may_swap: true, ..Undelete::default() };
             let records = match step {
                 0 => vec![Record::Topic { id: wire::Uuid([number; 16]), name: name.into() }],
-                1 => controller.delete_topics(vec![TopicRef::Name(name.into())], 0).records,
-                2 | 3 => controller.undelete_topic(&undelete, &Disks::default()).records,
+                1 => controller.topic_deletion().delete_topics(vec![TopicRef::Name(name.into())], 0).records,
+                2 | 3 => controller.topic_deletion().undelete_topic(&undelete, &Disks::default()).records,
                 _ => Vec::new(),
             };
             match step {
@@ -180,6 +180,7 @@ fn an_offset_returns_if_restored_metadata_lacks_the_deletion() {
     model.commit("a", 5, false);
     let uploaded = model.image.clone();
     let deletion = Controller::new(&model.image, &model.settings)
+        .topic_deletion()
         .delete_topics(vec![TopicRef::Name("a".into())], 0);
     model.apply(&deletion.records);
     model.tick();

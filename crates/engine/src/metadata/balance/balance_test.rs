@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::{BYTES_TOLERANCE, BalanceBlocker, BalanceRound, BrokerUsage, Loads, PartitionSizes};
+use super::{
+    BYTES_TOLERANCE, BalanceBlocker, BalanceRound, Balancer, BrokerUsage, Loads, PartitionSizes,
+};
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, new_topic, registration};
-use crate::metadata::{
-    AlterPartition, Assignment, Controller, Drain, Image, Lease, Partition, Registration,
-};
+use crate::metadata::{AlterPartition, Assignment, Drain, Image, Lease, Partition, Registration};
 
 const GIB: u64 = 1 << 30;
 
@@ -23,7 +23,9 @@ fn with_racks(racks: &[&str]) -> Cluster {
 
 fn join(cluster: &mut Cluster, id: i32, rack: &str) {
     let rack = (!rack.is_empty()).then(|| rack.into());
-    cluster.run(|c| c.register_broker(Registration { rack, ..registration(id, 1) })).unwrap();
+    cluster
+        .run(|c| c.brokers().register_broker(Registration { rack, ..registration(id, 1) }))
+        .unwrap();
     cluster.heartbeat(id);
 }
 
@@ -35,7 +37,7 @@ fn create_assigned(cluster: &mut Cluster, name: &str, replicas: &str) {
         .map(|(index, list)| Assignment { partition: index, brokers: ids(list) });
     let mut topic = new_topic(name, -1, -1);
     topic.assignments = assignments.collect();
-    let reply = cluster.run(|c| c.create_topics(vec![topic], false));
+    let reply = cluster.run(|c| c.topic_creation().create_topics(vec![topic], false));
     assert!(reply[0].1.is_ok(), "{reply:?}");
 }
 
@@ -46,8 +48,8 @@ fn replicas(cluster: &Cluster, name: &str) -> String {
     topic.partitions.iter().map(ids).collect::<Vec<_>>().join("/")
 }
 
-fn controller(cluster: &Cluster) -> Controller<'_> {
-    Controller::new(&cluster.image, &cluster.settings)
+fn balancer(cluster: &Cluster) -> Balancer<'_> {
+    Balancer::new(&cluster.image, &cluster.settings)
 }
 
 /// Assigns sizes in GiB to the partitions, with the topics in name order.
@@ -86,7 +88,7 @@ fn balance(cluster: &mut Cluster, sizes: &Loads, max_moves: usize) -> usize {
     let mut moved = 0;
     for _ in 0..10_000 {
         let BalanceRound { blocker, started } =
-            cluster.run(|c| c.advance_balance(sizes, max_moves));
+            cluster.run(|c| c.balancer().advance_balance(sizes, max_moves));
         assert_eq!(blocker, None);
         if started == 0 {
             return moved;
@@ -101,7 +103,7 @@ fn balance(cluster: &mut Cluster, sizes: &Loads, max_moves: usize) -> usize {
 }
 
 fn usage(cluster: &Cluster, sizes: &Loads) -> BTreeMap<BrokerId, BrokerUsage> {
-    let plan = controller(cluster).plan_balance(sizes, 0);
+    let plan = balancer(cluster).plan_balance(sizes, 0);
     plan.usage.into_iter().map(|(id, (current, _))| (id, current)).collect()
 }
 
@@ -154,7 +156,7 @@ fn a_new_topic_is_led_in_its_leader_rack() {
     let mut cluster = with_racks(&["a", "b", "c"]);
     let mut topic = new_topic("t", 6, 2);
     topic.configs = vec![("klamm.leader.rack".into(), Some("b".into()))];
-    assert!(cluster.run(|c| c.create_topics(vec![topic], false))[0].1.is_ok());
+    assert!(cluster.run(|c| c.topic_creation().create_topics(vec![topic], false))[0].1.is_ok());
     assert_eq!(leaders(&cluster, "t"), [2; 6]);
     assert_eq!(racks(&cluster.image), [2; 6]);
 }
@@ -242,7 +244,7 @@ fn busy_partitions_get_different_leaders_and_noise_moves_nothing() {
     for noisy in
         [[31, 1, 1, 19, 1, 1, 20, 1, 1, 14, 0, 0], [29, 1, 1, 20, 1, 1, 21, 1, 1, 14, 0, 0]]
     {
-        assert_eq!(controller(&cluster).plan_balance(&rates(&cluster, &noisy), 2).leaders, []);
+        assert_eq!(balancer(&cluster).plan_balance(&rates(&cluster, &noisy), 2).leaders, []);
     }
 }
 
@@ -251,7 +253,7 @@ fn one_dominant_partition_causes_no_moves_without_a_gain() {
     let mut cluster = Cluster::with_brokers(3);
     create_assigned(&mut cluster, "t", &["1,2,3/2,3,1/3,1,2"; 2].join("/"));
     assert_eq!(
-        controller(&cluster).plan_balance(&rates(&cluster, &[500, 1, 1, 1, 1, 1]), 2).leaders,
+        balancer(&cluster).plan_balance(&rates(&cluster, &[500, 1, 1, 1, 1, 1]), 2).leaders,
         []
     );
 }
@@ -276,24 +278,24 @@ fn a_topic_leads_in_its_rack_and_gets_replicas_there() {
     let mut cluster = with_racks(&["a", "b", "c"]);
     create_assigned(&mut cluster, "t", "1,2/2,3/3,1");
     set_leader_rack(&mut cluster, "t", "b");
-    assert_eq!(cluster.run(|c| c.restore_leader_racks()), 1);
+    assert_eq!(cluster.run(|c| c.balancer().restore_leader_racks()), 1);
     assert_eq!(
-        (leaders(&cluster, "t"), cluster.run(|c| c.restore_leader_racks())),
+        (leaders(&cluster, "t"), cluster.run(|c| c.balancer().restore_leader_racks())),
         (vec![2, 2, 3], 0)
     );
     balance(&mut cluster, &Loads::default(), 2);
     assert_eq!(leaders(&cluster, "t"), [2, 2, 2]);
     set_leader_rack(&mut cluster, "t", "unknown");
-    assert_eq!(cluster.run(|c| c.restore_leader_racks()), 0);
+    assert_eq!(cluster.run(|c| c.balancer().restore_leader_racks()), 0);
 }
 
 #[test]
 fn cordoned_fenced_and_drained_brokers_get_no_replicas() {
     let mut cluster = Cluster::with_brokers(6);
     create_assigned(&mut cluster, "t", "1/1/1/1/2/2");
-    cluster.run(|c| c.cordon_broker(BrokerId(3), 3, true)).unwrap();
-    cluster.run(|c| c.fence_broker(BrokerId(4), 4, true)).unwrap();
-    cluster.run(|c| c.drain_broker(BrokerId(5), Some(Drain::All))).unwrap();
+    cluster.run(|c| c.brokers().cordon_broker(BrokerId(3), 3, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(4), 4, true)).unwrap();
+    cluster.run(|c| c.drains().drain_broker(BrokerId(5), Some(Drain::All))).unwrap();
     balance(&mut cluster, &Loads::default(), 3);
     let per_broker: Vec<usize> =
         usage(&cluster, &Loads::default()).values().map(|it| it.replicas).collect();
@@ -310,22 +312,22 @@ fn balancing_is_blocked_by_leases_drains_reassignments_and_lag() {
     let blocker_of = |cluster: &mut Cluster| {
         let before = cluster.image.clone();
         let BalanceRound { blocker, started } =
-            cluster.run(|c| c.advance_balance(&Loads::default(), 9));
+            cluster.run(|c| c.balancer().advance_balance(&Loads::default(), 9));
         assert_eq!((started, &before), (0, &cluster.image));
         blocker.expect("balancing is blocked").to_string()
     };
     let mut cluster = uneven();
     let lease = Lease { broker: BrokerId(3), holder: "me".into(), ttl_ms: 1000 };
-    cluster.run(|c| c.acquire_lease(lease, false, &[])).unwrap();
+    cluster.run(|c| c.disruptions().acquire_lease(lease, false, &[])).unwrap();
     assert_eq!(blocker_of(&mut cluster), "me holds the disruption lease for broker 3");
     let mut cluster = uneven();
-    cluster.run(|c| c.drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
+    cluster.run(|c| c.drains().drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
     assert_eq!(blocker_of(&mut cluster), "broker 1 is being drained");
     let mut cluster = uneven();
-    cluster.run(|c| c.advance_balance(&Loads::default(), 2));
+    cluster.run(|c| c.balancer().advance_balance(&Loads::default(), 2));
     assert_eq!(blocker_of(&mut cluster), "1 partition(s) are being reassigned, including t-0");
     let mut cluster = uneven();
-    cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(2), 2, true)).unwrap();
     assert_eq!(blocker_of(&mut cluster), "4 partition(s) are under-replicated, including t-0");
 }
 
@@ -333,9 +335,9 @@ fn balancing_is_blocked_by_leases_drains_reassignments_and_lag() {
 fn balance_request_is_cleared_when_the_plan_is_empty() {
     let mut cluster = Cluster::with_brokers(2);
     create_assigned(&mut cluster, "t", "1/1");
-    cluster.run(|c| c.request_balance(true)).unwrap();
-    assert_eq!(controller(&cluster).request_balance(true).records, []);
-    assert!(cluster.run(|c| c.advance_balance(&Loads::default(), 2)).started > 0);
+    cluster.run(|c| c.balancer().request_balance(true)).unwrap();
+    assert_eq!(balancer(&cluster).request_balance(true).records, []);
+    assert!(cluster.run(|c| c.balancer().advance_balance(&Loads::default(), 2)).started > 0);
     cluster.catch_up();
     assert!(cluster.image.is_balance_requested());
     balance(&mut cluster, &Loads::default(), 2);
@@ -347,12 +349,12 @@ fn balance_request_is_cleared_when_the_plan_is_empty() {
 fn reassignments_in_progress_count_as_complete() {
     let mut cluster = Cluster::with_brokers(3);
     create_assigned(&mut cluster, "t", "1/1/1/2/2/2");
-    let all = controller(&cluster).plan_balance(&Loads::default(), 100).move_count();
-    cluster.run(|c| c.advance_balance(&Loads::default(), 1));
-    let remaining = controller(&cluster).plan_balance(&Loads::default(), 100).move_count();
+    let all = balancer(&cluster).plan_balance(&Loads::default(), 100).move_count();
+    cluster.run(|c| c.balancer().advance_balance(&Loads::default(), 1));
+    let remaining = balancer(&cluster).plan_balance(&Loads::default(), 100).move_count();
     assert_eq!((all, remaining), (2, 1));
     assert!(matches!(
-        controller(&cluster).balance_blocker(),
+        balancer(&cluster).balance_blocker(),
         Some(BalanceBlocker::Reassigning { .. })
     ));
 }
@@ -362,8 +364,8 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
     let mut cluster = Cluster::with_brokers(3);
     create_assigned(&mut cluster, "t", &["1,2"; 10].join("/"));
     let bounce = |cluster: &mut Cluster| {
-        cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
-        cluster.run(|c| c.fence_broker(BrokerId(1), 1, false)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, true)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, false)).unwrap();
     };
     let leader_count = |cluster: &Cluster| {
         let partitions = &cluster.image.topic("t").unwrap().partitions;
@@ -371,7 +373,7 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
     };
     bounce(&mut cluster);
     assert_eq!(
-        cluster.run(|c| c.restore_preferred_leaders(10)),
+        cluster.run(|c| c.balancer().restore_preferred_leaders(10)),
         0,
         "the preferred leader is not in sync"
     );
@@ -385,43 +387,54 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
                 partition_epoch: it.partition_epoch,
                 isr: vec![(BrokerId(1), 1), (BrokerId(2), 2)],
             };
-            cluster.run(|c| c.alter_partitions(BrokerId(2), 2, vec![request])).unwrap();
+            cluster
+                .run(|c| c.replication().alter_partitions(BrokerId(2), 2, vec![request]))
+                .unwrap();
         }
     };
     in_sync(&mut cluster, 9);
     let lease = Lease { broker: BrokerId(1), holder: "me".into(), ttl_ms: 1000 };
-    cluster.run(|c| c.acquire_lease(lease, true, &[])).unwrap();
+    cluster.run(|c| c.disruptions().acquire_lease(lease, true, &[])).unwrap();
     assert_eq!(
-        cluster.run(|c| c.restore_preferred_leaders(10)),
+        cluster.run(|c| c.balancer().restore_preferred_leaders(10)),
         0,
         "the preferred leader has the disruption lease"
     );
-    cluster.run(|c| c.release_lease(BrokerId(1), "me")).unwrap();
-    assert_eq!(cluster.run(|c| c.restore_preferred_leaders(100)), 0);
-    assert_eq!((cluster.run(|c| c.restore_preferred_leaders(10)), leader_count(&cluster)), (9, 9));
+    cluster.run(|c| c.disruptions().release_lease(BrokerId(1), "me")).unwrap();
+    assert_eq!(cluster.run(|c| c.balancer().restore_preferred_leaders(100)), 0);
+    assert_eq!(
+        (cluster.run(|c| c.balancer().restore_preferred_leaders(10)), leader_count(&cluster)),
+        (9, 9)
+    );
     let last = cluster.image.partition("t", 9).unwrap();
     assert_eq!(last.leader, Some(BrokerId(2)), "not in sync");
     bounce(&mut cluster);
     in_sync(&mut cluster, 10);
-    cluster.run(|c| c.drain_broker(BrokerId(1), Some(Drain::Leadership))).unwrap();
+    cluster.run(|c| c.drains().drain_broker(BrokerId(1), Some(Drain::Leadership))).unwrap();
     assert_eq!(
-        cluster.run(|c| c.restore_preferred_leaders(0)),
+        cluster.run(|c| c.balancer().restore_preferred_leaders(0)),
         0,
         "the preferred leader is drained"
     );
-    cluster.run(|c| c.drain_broker(BrokerId(1), None)).unwrap();
+    cluster.run(|c| c.drains().drain_broker(BrokerId(1), None)).unwrap();
     assert_eq!(leader_count(&cluster), 10, "canceling a drain restores leadership too");
     // One partition in ten does not exceed 10%.
     let first_partition = Some(vec![("t".to_owned(), 0)]);
-    cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
-    cluster.run(|c| c.fence_broker(BrokerId(1), 1, false)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, false)).unwrap();
     in_sync(&mut cluster, 10);
     let rest = (1..10).map(|index| ("t".to_owned(), index)).collect();
-    cluster.run(|c| c.elect_leaders(crate::metadata::ElectionType::Preferred, Some(rest)));
-    assert_eq!((leader_count(&cluster), cluster.run(|c| c.restore_preferred_leaders(10))), (9, 0));
-    assert_eq!(cluster.run(|c| c.restore_preferred_leaders(9)), 1);
-    let reply =
-        cluster.run(|c| c.elect_leaders(crate::metadata::ElectionType::Preferred, first_partition));
+    cluster.run(|c| {
+        c.replication().elect_leaders(crate::metadata::ElectionType::Preferred, Some(rest))
+    });
+    assert_eq!(
+        (leader_count(&cluster), cluster.run(|c| c.balancer().restore_preferred_leaders(10))),
+        (9, 0)
+    );
+    assert_eq!(cluster.run(|c| c.balancer().restore_preferred_leaders(9)), 1);
+    let reply = cluster.run(|c| {
+        c.replication().elect_leaders(crate::metadata::ElectionType::Preferred, first_partition)
+    });
     assert!(reply[0].1.is_err());
 }
 
@@ -438,7 +451,7 @@ fn benchmark_ten_thousand_partitions_are_planned_in_milliseconds() {
     let timed_plan = |cluster: &Cluster, max_moves: usize| {
         #[expect(clippy::disallowed_methods, reason = "this test measures real time")]
         let started_at = std::time::Instant::now();
-        let plan = controller(cluster).plan_balance(&sizes, max_moves);
+        let plan = balancer(cluster).plan_balance(&sizes, max_moves);
         (plan.move_count(), started_at.elapsed())
     };
     let (moves, balanced) = timed_plan(&cluster, 10);
@@ -488,7 +501,7 @@ fn clusters() -> impl Strategy<Value = (Cluster, Loads)> {
         if let Some(id) = cordoned.filter(|id| *id < racks.len()) {
             let id = BrokerId(i32::try_from(id).unwrap() + 1);
             let epoch = cluster.image.broker(id).unwrap().epoch;
-            cluster.run(|c| c.cordon_broker(id, epoch, true)).unwrap();
+            cluster.run(|c| c.brokers().cordon_broker(id, epoch, true)).unwrap();
         }
         let keys = cluster.image.topics();
         let keys = keys.flat_map(|it| (0..).zip(&it.partitions).map(|(index, _)| (it.id, index)));
@@ -511,8 +524,8 @@ proptest! {
         let before = (racks(&cluster.image), usage(&cluster, &sizes));
         let replication_factors: Vec<usize> = cluster.image.topics()
             .flat_map(|it| it.partitions.iter().map(|it| it.replicas.len())).collect();
-        let plan = controller(&cluster).plan_balance(&sizes, usize::MAX);
-        prop_assert_eq!(&plan, &controller(&cluster).plan_balance(&sizes, usize::MAX));
+        let plan = balancer(&cluster).plan_balance(&sizes, usize::MAX);
+        prop_assert_eq!(&plan, &balancer(&cluster).plan_balance(&sizes, usize::MAX));
         let cordoned = |id: BrokerId| cluster.image.broker(id).unwrap().cordoned;
         prop_assert!(plan.moves.iter().flatten().all(|it| !cordoned(it.to)));
         balance(&mut cluster, &sizes, max_moves);
@@ -528,7 +541,7 @@ proptest! {
         if one_rack && !has_cordons {
             prop_assert!(spread_of(&after.1, count) <= 1, "{:?}", after.1);
         }
-        let plan = controller(&cluster).plan_balance(&sizes, usize::MAX);
+        let plan = balancer(&cluster).plan_balance(&sizes, usize::MAX);
         prop_assert!(plan.is_empty(), "{plan:?}");
         let mut replication_factors = replication_factors.into_iter();
         for partition in cluster.image.topics().flat_map(|it| &it.partitions) {
@@ -542,7 +555,7 @@ proptest! {
     fn every_step_reduces_the_imbalance((cluster, sizes) in clusters()) {
         // Measure racks, counts, topics and bytes as sums of squares. Each step must reduce them in
         // lexicographic order.
-        let plan = controller(&cluster).plan_balance(&sizes, usize::MAX);
+        let plan = balancer(&cluster).plan_balance(&sizes, usize::MAX);
         let mut image = cluster.image.clone();
         let rack = |image: &Image, id: BrokerId| image.broker(id).unwrap().rack.clone();
         let measure = |image: &Image| {

@@ -29,7 +29,7 @@ mod run;
 use layout::Layout;
 pub(super) use layout::leader_rack;
 
-pub use run::{BalanceBlocker, BalanceRound};
+pub use run::{BalanceBlocker, BalanceRound, Balancer};
 
 /// Brokers whose bytes differ by no more than this count as balanced, because moving the difference
 /// would cost more than it gains.

@@ -9,16 +9,17 @@ use std::collections::BTreeMap;
 use crate::ids::{BrokerId, TopicId, TopicPartition};
 
 use super::super::capacity::{Capacities, FILL_MAX_PERCENT};
-use super::super::controller::{Controller, Decision};
+use super::super::decision::Decision;
 use super::super::features::{LEVEL_MAINTENANCE, LevelTooLow};
-use super::super::image::{Drain, Image, Partition, Topic};
-use super::super::maintenance::broker_loads;
+use super::super::image::{Drain, Image, Partition, Topic, broker_loads};
 use super::super::partitions::{
-    PartitionChangeBuilder, accepts_leadership, begin_reassignment, is_active,
+    PartitionChangeBuilder, accepts_leadership, begin_reassignment, candidates, is_active,
 };
 use super::super::record::Record;
+use super::super::topic_settings::TopicSettings;
 use super::layout::leader_rack;
 use super::{LeaderChange, Loads, Move, Plan, PlanInput, plan};
+use config::Settings;
 
 /// The maximum number of leader changes in one batch of metadata records.
 const MAX_LEADER_CHANGES: usize = 1000;
@@ -59,7 +60,7 @@ pub enum BalanceBlocker {
     },
 }
 
-/// The result of one balancing round, which is one call of [`Controller::advance_balance`].
+/// The result of one balancing round, which is one call of [`crate::metadata::balance::Balancer::advance_balance`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalanceRound {
     /// The reason the round started nothing, if it was blocked.
@@ -68,10 +69,23 @@ pub struct BalanceRound {
     pub started: usize,
 }
 
-impl Controller<'_> {
+/// Turns the steps of a balancing plan into reassignments and leader changes.
+///
+/// Invariant: it never replaces a reassignment that is in progress.
+#[derive(Clone, Copy, Debug)]
+pub struct Balancer<'a> {
+    image: &'a Image,
+    topic_settings: TopicSettings<'a>,
+}
+
+impl<'a> Balancer<'a> {
+    pub(in crate::metadata) fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self { image, topic_settings: TopicSettings::new(image, settings) }
+    }
+
     /// Plans at most `max_moves` moves for the current state.
     pub fn plan_balance(&self, loads: &Loads, max_moves: usize) -> Plan {
-        plan(&PlanInput { image: self.image, candidates: self.candidates(), loads }, max_moves)
+        plan(&PlanInput { image: self.image, candidates: candidates(self.image), loads }, max_moves)
     }
 
     /// Returns the reason no balancing step can start now, if there is one.
@@ -111,7 +125,7 @@ impl Controller<'_> {
         if self.image.is_balance_requested() == is_requested {
             return Decision::reply_only(Ok(()));
         }
-        if let Err(error) = self.require_level(LEVEL_MAINTENANCE) {
+        if let Err(error) = self.image.require_level(LEVEL_MAINTENANCE) {
             return Decision::reply_only(Err(error));
         }
         Decision { records: vec![Record::Balance { is_requested }], reply: Ok(()) }
@@ -172,7 +186,12 @@ impl Controller<'_> {
         }
         let records = targets.into_iter().filter_map(|((topic_id, index), target)| {
             let (topic, partition) = self.lookup_partition(topic_id, index)?;
-            let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+            assert!(!partition.is_reassigning(), "a reassignment blocks all moves");
+            let change = PartitionChangeBuilder::new(
+                self.image,
+                partition,
+                self.topic_settings.min_isr(topic),
+            );
             let partition = begin_reassignment(partition, &target, change).build()?;
             Some(Record::Partition { topic_id, index, partition })
         });
@@ -182,7 +201,9 @@ impl Controller<'_> {
     fn change_leader(&self, leader_change: &LeaderChange) -> Option<Record> {
         let LeaderChange { topic_id, index, replicas, .. } = leader_change;
         let (topic, partition) = self.lookup_partition(*topic_id, *index)?;
-        let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+        assert!(!partition.is_reassigning(), "a reassignment keeps its order of replicas");
+        let change =
+            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic));
         let partition = begin_reassignment(partition, replicas, change)
             .restore_preferred_leader(replicas[0])
             .build()?;
@@ -272,8 +293,11 @@ impl Controller<'_> {
             let partitions =
                 (0..).zip(&topic.partitions).filter(|(_, partition)| should_restore(partition));
             for (index, partition) in partitions.take(MAX_LEADER_CHANGES - records.len()) {
-                let change =
-                    PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+                let change = PartitionChangeBuilder::new(
+                    self.image,
+                    partition,
+                    self.topic_settings.min_isr(topic),
+                );
                 let next = change.restore_preferred_leader(partition.replicas[0]).build();
                 let record = |partition| Record::Partition { topic_id: topic.id, index, partition };
                 records.extend(next.map(record));

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use config::Properties;
 
-use super::{AlterConfigsReply, ConfigOperation, IncrementalAlterConfigs};
-use crate::metadata::controller::{Controller, Decision};
+use super::{AlterConfigsReply, ConfigControl, ConfigOperation, IncrementalAlterConfigs};
+use crate::metadata::decision::Decision;
 use crate::metadata::features::LEVEL_ADDED_RESOURCES;
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, Resource};
@@ -45,7 +45,7 @@ impl Image {
     }
 }
 
-impl Controller<'_> {
+impl ConfigControl<'_> {
     /// Adds the records that store `author` for each dead-letter config that `decision` changes.
     pub fn with_author(
         &self,
@@ -84,7 +84,7 @@ impl Controller<'_> {
         author: Option<&Author>,
         authors_to_clear: Vec<(Resource, String)>,
     ) -> Decision<AlterConfigsReply> {
-        if self.require_level(LEVEL_ADDED_RESOURCES).is_err() {
+        if self.image.require_level(LEVEL_ADDED_RESOURCES).is_err() {
             return decision;
         }
         let changed = decision.records.iter().filter_map(|record| match record {

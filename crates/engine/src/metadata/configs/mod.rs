@@ -11,14 +11,16 @@ use std::sync::Arc;
 use config::rows::{broker, client_metrics, group, topic};
 use config::setting::Kind;
 use config::value::list;
-use config::{ConfigError, Properties, Scope};
+use config::{ConfigError, Properties, Scope, Settings};
+use wire::ownership::Actor;
 
 use crate::ids::BrokerId;
 use crate::telemetry::{SUBSCRIPTIONS_MAX, Subscription, SubscriptionError};
 
-use super::controller::{Controller, Decision};
-use super::features::LevelTooLow;
-use super::ownership::Refusal;
+use super::decision::Decision;
+use super::features::{LevelTooLow, check_queue_level};
+use super::image::Image;
+use super::ownership::{Refusal, SettingsGuard, check_protection_level};
 use super::record::{Record, Resource};
 
 /// An AlterConfigs request for one resource, which replaces all of its overrides.
@@ -132,7 +134,21 @@ pub type AlterConfigsReply = Vec<(Resource, Result<(), AlterConfigsError>)>;
 /// A resource's overrides, by setting name.
 type Overrides = Properties;
 
-impl Controller<'_> {
+/// Decides the overrides of topics, brokers, groups and client metrics subscriptions.
+///
+/// Invariant: the records for a resource store exactly the overrides that were validated.
+#[derive(Clone, Copy, Debug)]
+pub struct ConfigControl<'a> {
+    image: &'a Image,
+    settings: &'a Settings,
+    guard: SettingsGuard<'a>,
+}
+
+impl<'a> ConfigControl<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings, actor: &'a Actor) -> Self {
+        Self { image, settings, guard: SettingsGuard::new(image, settings, actor) }
+    }
+
     /// Replaces all overrides of each resource. With `validate_only`, returns the same reply
     /// without records.
     pub fn alter_configs(
@@ -190,8 +206,11 @@ impl Controller<'_> {
                         subscriptions += 1;
                     }
                     let records = Vec::from_iter(self.diff_records(&resource, &overrides));
-                    image =
-                        Controller { image: &image, ..*self }.guarded_image(&resource, &records)?;
+                    image = self.guard.at(&image).guarded_image(&resource, &records)?;
+                    assert!(
+                        *image.config(&resource) == overrides,
+                        "the validated overrides are stored"
+                    );
                     decision.records.extend(records);
                     Ok(())
                 }),
@@ -218,7 +237,7 @@ impl Controller<'_> {
             Resource::Broker(id) if self.image.broker(*id).is_none() => {
                 Err(AlterConfigsError::UnknownBroker { id: *id })
             }
-            _ => Ok(self.require_level(resource.level())?),
+            _ => Ok(self.image.require_level(resource.level())?),
         }
     }
 
@@ -231,11 +250,11 @@ impl Controller<'_> {
         match resource {
             Resource::Topic(_) => {
                 self.settings.validate_topic(overrides)?;
-                self.check_protection_level(overrides)?;
+                check_protection_level(self.image, overrides)?;
             }
             Resource::Group(_) | Resource::GroupAuthors(_) => {
                 self.settings.validate_group(overrides)?;
-                self.check_queue_level(overrides)?;
+                check_queue_level(self.image, overrides)?;
             }
             Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {
@@ -344,6 +363,7 @@ fn replaced_overrides(
 
 #[cfg(test)]
 mod tests {
+    use crate::metadata::update_features;
     use expect_test::{Expect, expect};
 
     use super::{AlterConfigs, AlterConfigsReply, ConfigChange, ConfigOperation};
@@ -384,7 +404,7 @@ mod tests {
             };
         let changes = changes.iter().map(change).collect();
         let request = vec![IncrementalAlterConfigs { resource, changes }];
-        let reply = cluster.run(|c| c.incremental_alter_configs(request, false));
+        let reply = cluster.run(|c| c.configs().incremental_alter_configs(request, false));
         report(cluster, &reply, expected);
     }
 
@@ -395,7 +415,7 @@ mod tests {
     ) -> AlterConfigsReply {
         let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), Some((*value).to_owned()));
         let request = AlterConfigs { resource, configs: configs.iter().map(pair).collect() };
-        cluster.run(|c| c.alter_configs(vec![request], false))
+        cluster.run(|c| c.configs().alter_configs(vec![request], false))
     }
 
     #[test]
@@ -492,7 +512,7 @@ mod tests {
         let request = resources
             .map(|resource| IncrementalAlterConfigs { resource, changes: changes() })
             .to_vec();
-        let reply = cluster.run(|c| c.incremental_alter_configs(request, false));
+        let reply = cluster.run(|c| c.configs().incremental_alter_configs(request, false));
         report(
             &cluster,
             &reply,
@@ -561,19 +581,20 @@ mod tests {
             resource: Resource::ClientMetrics(n.to_string().into()),
             configs: vec![("metrics".to_owned(), Some("*".to_owned()))],
         };
-        let reply = cluster.run(|c| c.alter_configs((0..101).map(request).collect(), false));
+        let reply =
+            cluster.run(|c| c.configs().alter_configs((0..101).map(request).collect(), false));
         assert_eq!(reply.iter().position(|it| it.1.is_err()), Some(100));
         assert_eq!(replace(&mut cluster, request(0).resource, &[("metrics", "a")])[0].1, Ok(()));
 
         let name = METADATA_VERSION.to_owned();
         let mut downgrade = |update| {
             let update = [FeatureUpdate { name: name.clone(), level: 4, update }];
-            cluster.run(|c| c.update_features(&update, false))
+            cluster.run(|c| update_features(c.image, &update, false))
         };
         assert!(downgrade(UpdateType::SafeDowngrade).is_err());
         downgrade(UpdateType::UnsafeDowngrade).unwrap();
         assert_eq!(cluster.image.subscriptions().count(), 0);
-        let reply = cluster.run(|c| c.alter_configs(vec![request(0)], false));
+        let reply = cluster.run(|c| c.configs().alter_configs(vec![request(0)], false));
         assert!(matches!(reply[0].1, Err(super::AlterConfigsError::LevelTooLow(_))));
     }
 
@@ -584,7 +605,7 @@ mod tests {
             resource: topic(),
             configs: vec![("segment.ms".to_owned(), Some("5".to_owned()))],
         };
-        let reply = cluster.run(|c| c.alter_configs(vec![request], true));
+        let reply = cluster.run(|c| c.configs().alter_configs(vec![request], true));
         assert_eq!(reply, [(topic(), Ok(()))]);
         assert!(cluster.image.config(&topic()).is_empty());
     }

@@ -1,5 +1,6 @@
 //! Broker registrations.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::Listener;
@@ -38,6 +39,16 @@ pub struct Broker {
 }
 
 impl Image {
+    /// Returns the broker if it is registered with this epoch.
+    pub(in crate::metadata) fn registered_broker(
+        &self,
+        id: BrokerId,
+        epoch: i64,
+    ) -> Result<&Broker, UnknownBroker> {
+        let broker = self.broker(id).filter(|broker| broker.epoch == epoch);
+        broker.map(|broker| &**broker).ok_or(UnknownBroker { id, epoch })
+    }
+
     /// Returns a broker's registration.
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<Broker>> {
         self.brokers.get(&id)
@@ -62,4 +73,51 @@ impl Image {
     pub fn last_broker_epoch(&self) -> i64 {
         self.last_broker_epoch
     }
+}
+
+/// The broker is not registered, or has a different epoch.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("broker {id} is not registered with epoch {epoch}")]
+pub struct UnknownBroker {
+    /// The broker ID.
+    pub id: BrokerId,
+    /// The broker epoch in the request.
+    pub epoch: i64,
+}
+
+/// A broker's replica and leader counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BrokerLoad {
+    /// The number of partitions that the broker leads.
+    pub leaders: usize,
+    /// The number of replicas on the broker.
+    pub replicas: usize,
+    /// The number of those replicas that are in sync.
+    pub in_sync: usize,
+    /// The number of those replicas that have yet to catch up ([`Partition::is_lagging`]).
+    pub lagging: usize,
+    /// The number of partitions for which the broker is the preferred leader.
+    pub preferred: usize,
+    /// The number of those partitions that it leads.
+    pub preferred_led: usize,
+}
+
+/// Computes the load of every broker that has replicas.
+pub fn broker_loads(image: &Image) -> BTreeMap<BrokerId, BrokerLoad> {
+    let mut loads: BTreeMap<BrokerId, BrokerLoad> = BTreeMap::new();
+    for partition in image.topics().flat_map(|topic| &topic.partitions) {
+        for (position, id) in partition.replicas.iter().enumerate() {
+            let load = loads.entry(*id).or_default();
+            let is_leader = usize::from(partition.leader == Some(*id));
+            load.replicas += 1;
+            load.leaders += is_leader;
+            load.in_sync += usize::from(partition.isr.contains(id));
+            load.lagging += usize::from(partition.is_lagging(*id));
+            if position == 0 {
+                load.preferred += 1;
+                load.preferred_led += is_leader;
+            }
+        }
+    }
+    loads
 }

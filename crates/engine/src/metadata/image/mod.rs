@@ -15,7 +15,7 @@ mod partition;
 mod remote_storage;
 mod topics;
 
-pub use brokers::Broker;
+pub use brokers::{Broker, BrokerLoad, UnknownBroker, broker_loads};
 pub use maintenance::{Drain, Lease};
 pub use mirror_history::{
     Adoption, CommonEnd, FormerMirror, LinkHistory, MirrorHistory, MirrorPart, TombstoneRetention,

@@ -17,8 +17,11 @@ mod restore;
 pub use quorum_recovery::is_epoch_skip;
 pub use restore::{RestoreError, RestoreSource, RestoredTopic};
 
-use super::controller::{Controller, Decision};
+use super::decision::Decision;
+use super::image::Image;
 use super::record::Record;
+use super::topic_settings::TopicSettings;
+use config::Settings;
 
 /// Identifies one incarnation of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +56,22 @@ impl ClusterIncarnation {
     }
 }
 
-impl Controller<'_> {
+/// Starts a cluster's incarnation: anew, from a surviving voter, or from a bucket.
+///
+/// Invariant: a restore replaces no topic, and a recovered partition skips all leader epochs that
+/// the lost records may have used.
+#[derive(Clone, Copy, Debug)]
+pub struct IncarnationControl<'a> {
+    image: &'a Image,
+    settings: &'a Settings,
+    topic_settings: TopicSettings<'a>,
+}
+
+impl<'a> IncarnationControl<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self { image, settings, topic_settings: TopicSettings::new(image, settings) }
+    }
+
     /// Starts the first incarnation, before which the cluster does not own the bucket. Does nothing
     /// while a restore from the bucket is pending, or in a read-only copy.
     pub fn start_first_incarnation(&self, id: wire::Uuid) -> Decision<()> {
@@ -72,23 +90,26 @@ impl Controller<'_> {
 mod tests {
     use super::*;
     use crate::metadata::invariants_test::Cluster;
+    use crate::metadata::update_features;
     use crate::metadata::{FeatureUpdate, METADATA_VERSION, UpdateType};
 
     #[test]
     fn first_incarnation_starts_once_and_needs_its_feature_level() {
         let mut cluster = Cluster::with_brokers(1);
         let [id, other_id] = [1, 2].map(|id| wire::Uuid([id; 16]));
-        cluster.run(|c| c.start_first_incarnation(id));
-        cluster.run(|c| c.start_first_incarnation(other_id));
+        cluster.run(|c| c.incarnations().start_first_incarnation(id));
+        cluster.run(|c| c.incarnations().start_first_incarnation(other_id));
         assert_eq!(cluster.image.incarnation(), Some(ClusterIncarnation { number: 1, id }));
         let mut downgrade = |update| {
             let update = FeatureUpdate { name: METADATA_VERSION.to_owned(), level: 2, update };
-            cluster.run(|c| c.update_features(&[update], false)).map_err(|error| error.to_string())
+            cluster
+                .run(|c| update_features(c.image, &[update], false))
+                .map_err(|error| error.to_string())
         };
         let error = downgrade(UpdateType::SafeDowngrade).unwrap_err();
         assert!(error.contains("this cluster owns the bucket; hint: "), "{error}");
         downgrade(UpdateType::UnsafeDowngrade).unwrap();
-        cluster.run(|c| c.start_first_incarnation(other_id));
+        cluster.run(|c| c.incarnations().start_first_incarnation(other_id));
         assert_eq!(cluster.image.incarnation(), None);
     }
 }

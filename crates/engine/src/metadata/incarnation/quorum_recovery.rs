@@ -8,9 +8,9 @@
 //! Recovery also starts a new cluster incarnation: a generation number with a random ID, which
 //! fences the old cluster's writes to remote storage.
 
+use super::IncarnationControl;
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::brokers::change_broker_record;
-use crate::metadata::controller::Controller;
 use crate::metadata::image::{Broker, Image, Partition};
 use crate::metadata::partitions::PartitionChangeBuilder;
 use crate::metadata::record::Record;
@@ -29,7 +29,7 @@ pub fn is_epoch_skip(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
     later.0.saturating_sub(earlier.0) >= EPOCHS_SKIPPED
 }
 
-impl Controller<'_> {
+impl IncarnationControl<'_> {
     /// Returns the records that recover the cluster from this state, after the disks of
     /// `lost_brokers` were lost. `id` is the random ID of the new cluster incarnation
     /// ([`ClusterIncarnation::id`](super::ClusterIncarnation::id)).
@@ -61,14 +61,19 @@ impl Controller<'_> {
             }
         }
         for topic in image.topics() {
-            let min_isr = self.min_isr(topic);
+            let min_isr = self.topic_settings.min_isr(topic);
             records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
                 let mut next = without_lost_brokers(&image, partition, lost_brokers, min_isr);
                 if image.supports_unclean_recovery() {
                     next = mark_for_unclean_recovery(next, lost_brokers);
                 }
+                let leader_epoch = LeaderEpoch(skip_epochs(next.leader_epoch.0));
+                assert!(
+                    is_epoch_skip(partition.leader_epoch, leader_epoch),
+                    "replicas can tell that records were lost"
+                );
                 let partition = Partition {
-                    leader_epoch: LeaderEpoch(skip_epochs(next.leader_epoch.0)),
+                    leader_epoch,
                     partition_epoch: skip_epochs(next.partition_epoch),
                     ..next
                 };
@@ -136,7 +141,7 @@ mod tests {
     fn recover(cluster: &mut Cluster, lost_brokers: &[i32]) {
         let lost_brokers: Vec<BrokerId> = lost_brokers.iter().copied().map(BrokerId).collect();
         cluster.run(|c| Decision {
-            records: c.quorum_recovery_records(&lost_brokers, INCARNATION_ID),
+            records: c.incarnations().quorum_recovery_records(&lost_brokers, INCARNATION_ID),
             reply: (),
         });
     }
@@ -168,10 +173,10 @@ mod tests {
     fn epochs_and_ids_of_the_lost_majority_are_not_reused() {
         let mut cluster = Cluster::with_brokers(3);
         cluster.create("orders", 2, 3);
-        cluster.run(|c| c.allocate_producer_ids());
+        cluster.run(|c| c.brokers().allocate_producer_ids());
         let lease = Lease { broker: BrokerId(1), holder: "a".into(), ttl_ms: 1000 };
-        cluster.run(|c| c.acquire_lease(lease, false, &[])).unwrap();
-        cluster.run(|c| c.start_first_incarnation(wire::Uuid([4; 16])));
+        cluster.run(|c| c.disruptions().acquire_lease(lease, false, &[])).unwrap();
+        cluster.run(|c| c.incarnations().start_first_incarnation(wire::Uuid([4; 16])));
         let before = cluster.image.clone();
         recover(&mut cluster, &[]);
         let after = &cluster.image;
@@ -192,7 +197,7 @@ mod tests {
         assert_eq!((recovered.number, &recovered.id.0[8..]), (2, &INCARNATION_ID.0[8..]));
         assert!(recovered.has_history_of(before.incarnation().unwrap()));
         assert!(!recovered.has_history_of(ClusterIncarnation { number: 1, id: INCARNATION_ID }));
-        let epoch = cluster.run(|c| c.register_broker(registration(4, 1))).unwrap();
+        let epoch = cluster.run(|c| c.brokers().register_broker(registration(4, 1))).unwrap();
         assert!(epoch > 1_000_000_000);
     }
 }

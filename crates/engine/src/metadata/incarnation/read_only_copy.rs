@@ -8,14 +8,14 @@
 
 use std::sync::Arc;
 
-use super::{ClusterIncarnation, RestoreError};
+use super::{ClusterIncarnation, IncarnationControl, RestoreError};
 use crate::ids::LeaderEpoch;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::image::{Image, Partition, Topic};
 use crate::metadata::internal::{SCHEMA_REGISTRY, is_internal};
 use crate::metadata::record::{Record, Resource};
 
-impl Controller<'_> {
+impl IncarnationControl<'_> {
     /// Updates this cluster's topics to match `source`, the state that the other cluster last
     /// uploaded. The first call permanently makes this cluster a read-only copy.
     pub fn sync_read_only_copy(&self, source: &Image) -> Decision<Result<(), RestoreError>> {
@@ -112,6 +112,7 @@ impl Controller<'_> {
 mod tests {
     use super::*;
     use crate::metadata::invariants_test::{Cluster, new_topic};
+    use crate::metadata::update_features;
     use crate::metadata::{
         CONSUMER_OFFSETS, FeatureUpdate, METADATA_VERSION, NewPartitions, TopicRef, UpdateType,
     };
@@ -144,21 +145,21 @@ mod tests {
         let mut copy = Cluster::with_brokers(2).with_setting("klamm.tier.restore", "read-only");
         let create = |copy: &mut Cluster, name: &str| {
             let topics = vec![new_topic(name, 1, 1)];
-            copy.run(|c| c.create_topics(topics, false)).remove(0).1.is_ok()
+            copy.run(|c| c.topic_creation().create_topics(topics, false)).remove(0).1.is_ok()
         };
         assert!(
             !create(&mut copy, CONSUMER_OFFSETS),
             "a cluster with a topic could not become a copy"
         );
         let sync = |copy: &mut Cluster, source: &Cluster| {
-            copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
+            copy.run(|c| c.incarnations().sync_read_only_copy(&source.image)).unwrap();
             let records = copy.log.len();
-            copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
+            copy.run(|c| c.incarnations().sync_read_only_copy(&source.image)).unwrap();
             assert_eq!(copy.log.len(), records, "a repeated sync writes no records");
             copy.image.topics().map(|topic| topic.name.to_string()).collect::<Vec<_>>()
         };
         assert_eq!(sync(&mut copy, &source), ["old", "orders"]);
-        copy.run(|c| c.start_first_incarnation(wire::Uuid([1; 16])));
+        copy.run(|c| c.incarnations().start_first_incarnation(wire::Uuid([1; 16])));
         assert!(
             copy.image.is_read_only_copy() && copy.image.incarnation().is_none(),
             "another cluster owns the bucket"
@@ -167,10 +168,10 @@ mod tests {
         let epoch_before = epoch(&copy);
 
         let pointer = set_pointer(&mut source.image, 1, 2, 30);
-        source.run(|c| c.delete_topics(vec![TopicRef::Name("old".to_owned())], 0));
+        source.run(|c| c.topic_deletion().delete_topics(vec![TopicRef::Name("old".to_owned())], 0));
         let topic = "orders".to_owned();
         let request = NewPartitions { topic, count: 3, assignments: None };
-        source.run(|c| c.create_partitions(vec![request], false));
+        source.run(|c| c.topic_creation().create_partitions(vec![request], false));
         set_pointer(&mut source.image, 2, 1, 5);
         assert_eq!(sync(&mut copy, &source), ["orders"]);
         let topic = copy.image.topic("orders").unwrap();
@@ -185,7 +186,7 @@ mod tests {
 
         let mut stale = source.image.clone();
         set_pointer(&mut stale, 1, 1, 10);
-        copy.run(|c| c.sync_read_only_copy(&stale)).unwrap();
+        copy.run(|c| c.incarnations().sync_read_only_copy(&stale)).unwrap();
         assert_eq!(copy.image.topic("orders").unwrap().manifest_pointers.get(&1), Some(&pointer));
     }
 
@@ -194,10 +195,11 @@ mod tests {
         let mut source = Cluster::with_brokers(1);
         source.create("orders", 1, 1);
         let mut copy = Cluster::with_brokers(1).with_setting("klamm.tier.restore", "read-only");
-        copy.run(|c| c.sync_read_only_copy(&source.image)).unwrap();
+        copy.run(|c| c.incarnations().sync_read_only_copy(&source.image)).unwrap();
         let (name, update) = (METADATA_VERSION.to_owned(), UpdateType::SafeDowngrade);
         let update = FeatureUpdate { name, level: 2, update };
-        let error = copy.run(|c| c.update_features(&[update], false)).unwrap_err().to_string();
+        let error =
+            copy.run(|c| update_features(c.image, &[update], false)).unwrap_err().to_string();
         assert!(error.contains("this cluster is a read-only copy; hint: "), "{error}");
     }
 
@@ -206,6 +208,9 @@ mod tests {
         let (source, mut old) = (Cluster::with_brokers(1), Cluster::with_brokers(1));
         old.create("mine", 1, 1);
         let mut old = old.with_setting("klamm.tier.restore", "read-only");
-        assert_eq!(old.run(|c| c.sync_read_only_copy(&source.image)), Err(RestoreError::NotNew));
+        assert_eq!(
+            old.run(|c| c.incarnations().sync_read_only_copy(&source.image)),
+            Err(RestoreError::NotNew)
+        );
     }
 }

@@ -14,15 +14,15 @@ use std::sync::Arc;
 
 use config::{ConfigError, Restore};
 
-use super::ClusterIncarnation;
 use super::quorum_recovery::{PRODUCER_IDS_SKIPPED, skip_epochs};
+use super::{ClusterIncarnation, IncarnationControl};
 use crate::ids::{LeaderEpoch, Offset, TopicId};
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
 use crate::metadata::image::{Image, Partition, Topic};
-use crate::metadata::placement::assign_replicas;
+use crate::metadata::partitions::{candidates, new_partitions};
+use crate::metadata::placement::{assign_replicas, placement_start};
 use crate::metadata::record::{Record, Resource};
-use crate::metadata::topics::placement_start;
 use crate::tier::ManifestPointer;
 
 /// The state that an earlier cluster left in its bucket.
@@ -71,7 +71,7 @@ pub enum RestoreError {
     },
 }
 
-impl Controller<'_> {
+impl IncarnationControl<'_> {
     /// Whether this cluster is new and configured to start from its bucket. It has no topics until
     /// then.
     pub fn awaits_restore(&self) -> bool {
@@ -80,8 +80,8 @@ impl Controller<'_> {
 
     /// Checks that this cluster can host the topics of another one.
     pub(super) fn check_restorable(&self, previous: &Image) -> Result<(), RestoreError> {
-        self.require_level(LEVEL_TIERED_STORAGE)?;
-        if self.candidates().is_empty() {
+        self.image.require_level(LEVEL_TIERED_STORAGE)?;
+        if candidates(self.image).is_empty() {
             return Err(RestoreError::NoBrokers);
         }
         for topic in previous.topics() {
@@ -105,7 +105,7 @@ impl Controller<'_> {
     pub fn brokers_missing(&self, previous: &Image) -> usize {
         let required =
             previous.topics().map(|topic| replication_factor_of(topic)).max().unwrap_or(1);
-        required.saturating_sub(self.candidates().len())
+        required.saturating_sub(candidates(self.image).len())
     }
 
     /// Restores an earlier cluster's state into this new one, as `incarnation`, which must already
@@ -169,7 +169,7 @@ impl Controller<'_> {
         };
         records.extend(previous.to_records().into_iter().filter(is_restored));
         records.extend(previous.cleared_deadlines());
-        records.iter().try_for_each(|record| self.require_level(record.level()))?;
+        records.iter().try_for_each(|record| self.image.require_level(record.level()))?;
         Ok((records, restored))
     }
 
@@ -179,13 +179,15 @@ impl Controller<'_> {
         topic: &Topic,
         pointer_of: impl Fn(i32) -> Option<ManifestPointer>,
     ) -> (Vec<Record>, RestoredTopic) {
+        assert!(self.image.topic_by_id(topic.id).is_none(), "no topic is replaced");
         let mut records = vec![Record::Topic { id: topic.id, name: topic.name.clone() }];
         records.extend(self.recreate_partitions(topic, 0, &pointer_of));
         let offsets = |index| pointer_of(index).map_or(0..0, |pointer| pointer.start..pointer.end);
         let restored = RestoredTopic {
             name: topic.name.clone(),
             offsets: (0..).take(topic.partitions.len()).map(offsets).collect(),
-            replicas_missing: replication_factor_of(topic).saturating_sub(self.candidates().len()),
+            replicas_missing: replication_factor_of(topic)
+                .saturating_sub(candidates(self.image).len()),
         };
         (records, restored)
     }
@@ -198,14 +200,14 @@ impl Controller<'_> {
         first: usize,
         pointer_of: impl Fn(i32) -> Option<ManifestPointer>,
     ) -> Vec<Record> {
-        let (topic_id, candidates) = (topic.id, self.candidates());
+        let (topic_id, candidates) = (topic.id, candidates(self.image));
         let old_partitions = topic.partitions.get(first..).unwrap_or_default();
         let replicas = replication_factor_of(topic).min(candidates.len());
         let assignments =
             assign_replicas(&candidates, old_partitions.len(), replicas, placement_start(topic_id));
         let mut records = Vec::with_capacity(2 * old_partitions.len());
         for (record, old) in
-            self.new_partitions(topic_id, first, assignments).into_iter().zip(old_partitions)
+            new_partitions(self.image, topic_id, first, assignments).into_iter().zip(old_partitions)
         {
             let Record::Partition { index, partition, .. } = record else { continue };
             let pointer = pointer_of(index);
@@ -234,6 +236,7 @@ fn replication_factor_of(topic: &Topic) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::Controller;
     use crate::metadata::invariants_test::Cluster;
     use crate::tier::ObjectId;
 
@@ -258,8 +261,8 @@ mod tests {
         let source = RestoreSource { image: old.image.clone(), manifest_pointers };
         let mut new = Cluster::with_brokers(2);
         let controller = Controller::new(&new.image, &new.settings);
-        assert_eq!(controller.brokers_missing(&old.image), 1);
-        let restored = new.run(|c| c.restore(&source, incarnation(2))).unwrap();
+        assert_eq!(controller.incarnations().brokers_missing(&old.image), 1);
+        let restored = new.run(|c| c.incarnations().restore(&source, incarnation(2))).unwrap();
         let offsets = vec![0..0, 2..9, 0..0, 0..0];
         let expected = RestoredTopic { name: "orders".into(), offsets, replicas_missing: 1 };
         assert_eq!(restored, [expected]);
@@ -277,7 +280,7 @@ mod tests {
         assert_eq!(reused.collect::<Vec<_>>(), [0, 9, 0, 0].map(Some));
         assert_eq!(new.image.incarnation(), Some(incarnation(2)));
         assert!(new.image.next_producer_id() > old.image.next_producer_id());
-        let result = new.run(|c| c.restore(&source, incarnation(3)));
+        let result = new.run(|c| c.incarnations().restore(&source, incarnation(3)));
         assert_eq!(result, Err(RestoreError::NotNew));
     }
 
@@ -290,7 +293,8 @@ mod tests {
         let source = RestoreSource { image: old.image, manifest_pointers: BTreeMap::new() };
         let mut new = Cluster::with_brokers(1);
         let incarnation = ClusterIncarnation { number: 2, id: wire::Uuid([9; 16]) };
-        let error = new.run(|c| c.restore(&source, incarnation)).unwrap_err().to_string();
+        let error =
+            new.run(|c| c.incarnations().restore(&source, incarnation)).unwrap_err().to_string();
         assert!(error.starts_with("topic orders: "), "{error}");
         assert_eq!(new.image.topic_count(), 0);
     }

@@ -11,16 +11,18 @@ use std::collections::BTreeMap;
 
 use crate::ids::{BrokerId, TopicId, TopicPartition};
 
-use super::super::brokers::UnknownBroker;
 use super::super::capacity::{Capacities, FILL_MAX_PERCENT, Room};
-use super::super::controller::{Controller, Decision};
+use super::super::decision::Decision;
 use super::super::features::{LEVEL_MAINTENANCE, LevelTooLow};
-use super::super::image::{Drain, Image, Partition};
+use super::super::image::{BrokerLoad, Drain, Image, Partition, UnknownBroker, broker_loads};
 use super::super::partitions::{
-    PartitionChangeBuilder, accepts_leadership, begin_reassignment, is_live,
+    PartitionChangeBuilder, ReplicationControl, accepts_leadership, begin_reassignment, candidates,
+    is_live,
 };
 use super::super::placement::Candidate;
 use super::super::record::Record;
+use super::super::topic_settings::TopicSettings;
+use config::Settings;
 
 /// The reason a drain request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,43 +33,6 @@ pub enum DrainBrokerError {
     /// The metadata level is too low, so some brokers may not support drains.
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
-}
-
-/// A broker's replica and leader counts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BrokerLoad {
-    /// The number of partitions that the broker leads.
-    pub leaders: usize,
-    /// The number of replicas on the broker.
-    pub replicas: usize,
-    /// The number of those replicas that are in sync.
-    pub in_sync: usize,
-    /// The number of those replicas that have yet to catch up ([`Partition::is_lagging`]).
-    pub lagging: usize,
-    /// The number of partitions for which the broker is the preferred leader.
-    pub preferred: usize,
-    /// The number of those partitions that it leads.
-    pub preferred_led: usize,
-}
-
-/// Computes the load of every broker that has replicas.
-pub fn broker_loads(image: &Image) -> BTreeMap<BrokerId, BrokerLoad> {
-    let mut loads: BTreeMap<BrokerId, BrokerLoad> = BTreeMap::new();
-    for partition in image.topics().flat_map(|topic| &topic.partitions) {
-        for (position, id) in partition.replicas.iter().enumerate() {
-            let load = loads.entry(*id).or_default();
-            let is_leader = usize::from(partition.leader == Some(*id));
-            load.replicas += 1;
-            load.leaders += is_leader;
-            load.in_sync += usize::from(partition.isr.contains(id));
-            load.lagging += usize::from(partition.is_lagging(*id));
-            if position == 0 {
-                load.preferred += 1;
-                load.preferred_led += is_leader;
-            }
-        }
-    }
-    loads
 }
 
 /// The progress of a broker's drain.
@@ -110,11 +75,29 @@ fn leadership_blocker(image: &Image, partition: &Partition, id: BrokerId) -> Opt
     (!has_successor).then_some(DrainBlocker::NoOtherInSyncReplica)
 }
 
-impl Controller<'_> {
+/// Starts and advances drains.
+///
+/// Invariant: no replica moves to a broker whose own replicas are being drained.
+#[derive(Clone, Copy, Debug)]
+pub struct DrainControl<'a> {
+    image: &'a Image,
+    topic_settings: TopicSettings<'a>,
+    replication: ReplicationControl<'a>,
+}
+
+impl<'a> DrainControl<'a> {
+    pub(in crate::metadata) fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self {
+            image,
+            topic_settings: TopicSettings::new(image, settings),
+            replication: ReplicationControl::new(image, settings),
+        }
+    }
+
     /// Returns the progress of a broker's drain, or `None` if it has none.
     pub fn drain_progress(&self, id: BrokerId, space: &Capacities) -> Option<DrainProgress> {
         let drain = self.image.drain(id)?;
-        let mut placer = ReplicaPlacer::new(self, space);
+        let mut placer = ReplicaPlacer::new(self.image, space);
         let mut progress = DrainProgress { drain, is_done: true, blockers: BTreeMap::new() };
         for topic in self.image.topics() {
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -154,11 +137,11 @@ impl Controller<'_> {
         if self.image.drain(id) == drain {
             return Decision::reply_only(Ok(()));
         }
-        if let Err(error) = self.require_level(LEVEL_MAINTENANCE) {
+        if let Err(error) = self.image.require_level(LEVEL_MAINTENANCE) {
             return Decision::reply_only(Err(error.into()));
         }
         let record = Record::Drain { id, drain };
-        let records = self.with_partition_changes(id, record, |change| match drain {
+        let records = self.replication.with_partition_changes(id, record, |change| match drain {
             Some(_) => change.drain_leadership(id),
             None => change.restore_preferred_leader(id),
         });
@@ -179,7 +162,7 @@ impl Controller<'_> {
             .filter(|(_, _, it)| is_reassignment_progressing(self.image, it))
             .count();
         let mut moves_left = max_moves.saturating_sub(in_progress);
-        let mut placer = ReplicaPlacer::new(self, space);
+        let mut placer = ReplicaPlacer::new(self.image, space);
         for topic in self.image.topics() {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let is_drained = |id: &BrokerId| self.image.drain(*id).is_some();
@@ -197,8 +180,11 @@ impl Controller<'_> {
                 if target.is_none() && !is_drained(&leader) {
                     continue;
                 }
-                let mut change =
-                    PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+                let mut change = PartitionChangeBuilder::new(
+                    self.image,
+                    partition,
+                    self.topic_settings.min_isr(topic),
+                );
                 if is_drained(&leader) {
                     change = change.drain_leadership(leader);
                 }
@@ -234,12 +220,12 @@ pub(in crate::metadata) struct ReplicaPlacer<'a> {
 }
 
 impl<'a> ReplicaPlacer<'a> {
-    pub(in crate::metadata) fn new(controller: &Controller<'_>, space: &'a Capacities) -> Self {
+    pub(in crate::metadata) fn new(image: &Image, space: &'a Capacities) -> Self {
         Self {
-            candidates: controller.candidates(),
-            loads: broker_loads(controller.image),
+            candidates: candidates(image),
+            loads: broker_loads(image),
             space,
-            room: space.room(controller.image, FILL_MAX_PERCENT),
+            room: space.room(image, FILL_MAX_PERCENT),
         }
     }
 
@@ -270,6 +256,7 @@ impl<'a> ReplicaPlacer<'a> {
         if let Some(blocker) = blocker(target) {
             return Err(blocker);
         }
+        assert_ne!(image.drain(target), Some(Drain::All), "a drained broker gets no replica");
         self.loads.entry(target).or_default().replicas += 1;
         self.room.take(target, bytes);
         Ok(target)

@@ -13,10 +13,10 @@ use std::time::Duration;
 use crate::ids::BrokerId;
 use crate::now::Now;
 
-use super::super::brokers::UnknownBroker;
-use super::super::controller::{Controller, Decision};
-use super::super::image::{Image, Lease};
+use super::super::decision::Decision;
+use super::super::image::{Image, Lease, UnknownBroker};
 use super::super::record::Record;
+use super::DisruptionControl;
 use super::restart_check::{RestartCheck, Voter};
 
 /// The maximum length of a holder's name, in bytes.
@@ -61,7 +61,7 @@ fn describe_holder(lease: Option<&Lease>) -> String {
     }
 }
 
-impl Controller<'_> {
+impl DisruptionControl<'_> {
     /// Grants the lease if it is free and the restart check passes. The current holder can acquire
     /// it again. `is_expired` says whether the existing lease has run out.
     ///
@@ -76,7 +76,13 @@ impl Controller<'_> {
         if let Err(error) = self.check_acquire(&requested, is_expired, voters) {
             return Decision::reply_only(Err(error));
         }
-        let has_changed = self.image.lease().is_none_or(|current| **current != requested);
+        let current = self.image.lease();
+        assert!(
+            is_expired
+                || current.is_none_or(|it| is_held_by(it, requested.broker, &requested.holder)),
+            "the lease is exclusive"
+        );
+        let has_changed = current.is_none_or(|current| **current != requested);
         let records = has_changed.then_some(Record::Lease { lease: Some(requested) });
         Decision { records: records.into_iter().collect(), reply: Ok(()) }
     }

@@ -23,7 +23,7 @@ fn cluster() -> Cluster {
 
 fn acquire(cluster: &mut Cluster, requested: Lease, is_expired: bool) -> Result<(), E> {
     let voters = voters(cluster, &VOTERS);
-    cluster.run(|c| c.acquire_lease(requested, is_expired, &voters))
+    cluster.run(|c| c.disruptions().acquire_lease(requested, is_expired, &voters))
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn lease_is_exclusive_and_its_holder_can_acquire_it_again() {
         assert_eq!(acquire(&mut cluster, lease(broker, holder), false), Err(held.clone()));
     }
     // The holder can acquire the lease again even after the broker is down.
-    cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, true)).unwrap();
     let before = cluster.log.len();
     assert_eq!(acquire(&mut cluster, lease(1, "a"), false), Ok(()));
     assert_eq!(cluster.log.len(), before, "a repeated request writes no record");
@@ -47,7 +47,7 @@ fn lease_is_exclusive_and_its_holder_can_acquire_it_again() {
 #[test]
 fn lease_is_denied_if_the_restart_check_fails() {
     let mut cluster = cluster();
-    cluster.run(|c| c.fence_broker(BrokerId(3), 3, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(3), 3, true)).unwrap();
     let result = acquire(&mut cluster, lease(1, "a"), false);
     assert!(matches!(result, Err(E::Unsafe { id: BrokerId(1), check }) if !check.is_ok()));
     assert_eq!(cluster.image.lease(), None);
@@ -73,29 +73,29 @@ fn holder_name_and_duration_are_validated() {
 fn only_the_holder_renews_and_releases() {
     let mut cluster = cluster();
     let renew = |cluster: &mut Cluster, holder: &str| {
-        cluster.run(|c| c.renew_lease(BrokerId(1), holder, false)).is_ok()
+        cluster.run(|c| c.disruptions().renew_lease(BrokerId(1), holder, false)).is_ok()
     };
     assert!(!renew(&mut cluster, "a"));
     acquire(&mut cluster, lease(1, "a"), false).unwrap();
     assert!(renew(&mut cluster, "a") && !renew(&mut cluster, "b"));
-    assert!(cluster.run(|c| c.release_lease(BrokerId(2), "a")).is_err());
-    assert!(cluster.run(|c| c.release_lease(BrokerId(1), "b")).is_err());
-    assert_eq!(cluster.run(|c| c.release_lease(BrokerId(1), "a")), Ok(()));
+    assert!(cluster.run(|c| c.disruptions().release_lease(BrokerId(2), "a")).is_err());
+    assert!(cluster.run(|c| c.disruptions().release_lease(BrokerId(1), "b")).is_err());
+    assert_eq!(cluster.run(|c| c.disruptions().release_lease(BrokerId(1), "a")), Ok(()));
     assert_eq!(cluster.image.lease(), None);
-    assert!(cluster.run(|c| c.release_lease(BrokerId(1), "a")).is_err());
+    assert!(cluster.run(|c| c.disruptions().release_lease(BrokerId(1), "a")).is_err());
 }
 
 #[test]
 fn expired_lease_cannot_be_renewed_and_can_be_taken_over() {
     let mut cluster = cluster();
     acquire(&mut cluster, lease(1, "a"), false).unwrap();
-    assert!(cluster.run(|c| c.renew_lease(BrokerId(1), "a", true)).is_err());
+    assert!(cluster.run(|c| c.disruptions().renew_lease(BrokerId(1), "a", true)).is_err());
     assert_eq!(acquire(&mut cluster, lease(2, "b"), true), Ok(()));
     assert_eq!(cluster.image.lease().map(|held| &**held), Some(&lease(2, "b")));
-    cluster.run(|c| c.clear_lease());
+    cluster.run(|c| c.disruptions().clear_lease());
     assert_eq!(cluster.image.lease(), None);
     let before = cluster.log.len();
-    cluster.run(|c| c.clear_lease());
+    cluster.run(|c| c.disruptions().clear_lease());
     assert_eq!(cluster.log.len(), before);
 }
 
@@ -134,10 +134,10 @@ fn unregistering_a_broker_clears_its_lease() {
     let mut cluster = cluster();
     acquire(&mut cluster, lease(1, "broker-1"), false).unwrap();
     for id in [1, 2] {
-        cluster.run(|c| c.fence_broker(BrokerId(id), i64::from(id), true)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(id), i64::from(id), true)).unwrap();
     }
-    cluster.run(|c| c.unregister_broker(BrokerId(2), 2)).unwrap();
+    cluster.run(|c| c.brokers().unregister_broker(BrokerId(2), 2)).unwrap();
     assert!(cluster.image.lease().is_some());
-    cluster.run(|c| c.unregister_broker(BrokerId(1), 1)).unwrap();
+    cluster.run(|c| c.brokers().unregister_broker(BrokerId(1), 1)).unwrap();
     assert_eq!(cluster.image.lease(), None);
 }

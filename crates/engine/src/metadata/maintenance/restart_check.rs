@@ -9,10 +9,9 @@ use std::fmt;
 
 use crate::ids::{BrokerId, TopicPartition};
 
-use super::super::brokers::UnknownBroker;
-use super::super::controller::Controller;
-use super::super::image::{Broker, Drain, Partition, Topic};
+use super::super::image::{Broker, Drain, Partition, Topic, UnknownBroker};
 use super::super::partitions::{is_active, is_live};
+use super::DisruptionControl;
 
 /// A current or configured voter of the metadata quorum, as known to the quorum leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +89,7 @@ impl RestartCheck {
     }
 }
 
-impl Controller<'_> {
+impl DisruptionControl<'_> {
     /// Predicts the impact of restarting the given brokers together. A voter counts as unavailable
     /// if it is fenced, lagging or has a new disk.
     pub fn restart_check(
@@ -107,7 +106,7 @@ impl Controller<'_> {
             if !topic.partitions.iter().any(is_affected) {
                 continue;
             }
-            let min_isr = self.min_isr(topic);
+            let min_isr = self.topic_settings.min_isr(topic);
             for (index, partition) in (0..).zip(&topic.partitions) {
                 if is_affected(partition) {
                     self.check_partition(

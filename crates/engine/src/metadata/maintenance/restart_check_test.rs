@@ -26,7 +26,7 @@ fn check(cluster: &Cluster, restarting: &[i32], voting: &[i32]) -> String {
 fn check_with(cluster: &Cluster, restarting: &[i32], voters: &[Voter]) -> String {
     let restarting: BTreeSet<BrokerId> = restarting.iter().copied().map(BrokerId).collect();
     let controller = crate::metadata::Controller::new(&cluster.image, &cluster.settings);
-    let check = controller.restart_check(&restarting, voters).unwrap();
+    let check = controller.disruptions().restart_check(&restarting, voters).unwrap();
     let letters = |impact: &super::RestartImpact| {
         let lists =
             [(&impact.data_loss, 'd'), (&impact.unavailable, 'u'), (&impact.under_min_isr, 'm')];
@@ -41,7 +41,7 @@ fn check_with(cluster: &Cluster, restarting: &[i32], voters: &[Voter]) -> String
 fn cluster_with(state: &str, fenced: &[i32]) -> Cluster {
     let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
     for id in fenced {
-        cluster.run(|c| c.fence_broker(BrokerId(*id), i64::from(*id), true)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(*id), i64::from(*id), true)).unwrap();
     }
     cluster.set_partition(state);
     cluster
@@ -82,7 +82,7 @@ fn fully_drained_former_voter_does_not_count_toward_the_quorum() {
     voters[0].is_member = false;
     voters[0].is_caught_up = false;
     assert_eq!(check_with(&cluster, &[2], &voters), "q+m");
-    cluster.run(|c| c.drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
+    cluster.run(|c| c.drains().drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
     assert_eq!(check_with(&cluster, &[2], &voters), "+mq");
 }
 
@@ -128,7 +128,7 @@ fn stopping_broker_does_not_count_as_available() {
 fn unknown_broker_is_rejected() {
     let cluster = Cluster::with_brokers(1);
     let controller = crate::metadata::Controller::new(&cluster.image, &cluster.settings);
-    assert!(controller.restart_check(&BTreeSet::from([BrokerId(7)]), &[]).is_err());
+    assert!(controller.disruptions().restart_check(&BTreeSet::from([BrokerId(7)]), &[]).is_err());
 }
 
 /// All subsets of brokers 1 to `brokers`.
@@ -178,7 +178,7 @@ fn restart_check_predicts_the_effect_of_fencing() {
                     let before = cluster.image.partition("t", 0).unwrap().clone();
                     for id in &restarting {
                         let fence = |c: crate::metadata::Controller<'_>| {
-                            c.fence_broker(BrokerId(*id), i64::from(*id), true)
+                            c.brokers().fence_broker(BrokerId(*id), i64::from(*id), true)
                         };
                         cluster.run(fence).unwrap();
                     }

@@ -10,9 +10,10 @@ use wire::acl::{Acl, Permission, ResourceType};
 use wire::mirror::{Problem, ProblemReason};
 use wire::ownership::{Object, ObjectKind};
 
-use super::ItemResults;
+use super::records::mirror_record;
+use super::{ItemResults, MirrorAcls};
 use crate::ids::TopicId;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::image::{FormerMirror, Mirror};
 use crate::metadata::record::Record;
 use crate::metadata::security::SecurityResults;
@@ -67,7 +68,7 @@ fn report(
     results.entry(acl.to_string()).or_default().push(problem);
 }
 
-impl Controller<'_> {
+impl MirrorAcls<'_> {
     /// Creates the source's ACLs, and deletes those that the mirror owns and the source no longer has.
     pub fn sync_mirror_acls(&self, sync: &AclSync) -> Decision<ItemResults> {
         let mut decision = Decision::reply_only(ItemResults::new());
@@ -117,10 +118,13 @@ impl Controller<'_> {
                 && !is_for_transactions_of(&moved_producers, acl)
                 && !has_moved(mirror, acl)
         };
-        let revoked = next.copied_acls.extract_if(.., is_revoked);
-        decision
-            .records
-            .extend(revoked.map(|acl| Record::Security(SecurityRecord::Acl(acl, false))));
+        for acl in next.copied_acls.extract_if(.., is_revoked) {
+            assert!(
+                mirror.spec.adopt_existing || mirror.copied_acls.contains(&acl),
+                "a mirror deletes only its own ACLs"
+            );
+            decision.records.push(Record::Security(SecurityRecord::Acl(acl, false)));
+        }
         // Copying an expanded ACL back would let it outlive the prefix that it came from.
         let implied =
             if mirror.spec.adopt_existing { names.expand(&local) } else { BTreeSet::new() };
@@ -162,7 +166,7 @@ impl Controller<'_> {
                 "only the source has it, as before the reversal",
             );
         }
-        decision.records.extend(self.mirror_record(&sync.name, next));
+        decision.records.extend(mirror_record(self.image, &sync.name, next));
         decision
     }
 
@@ -253,7 +257,7 @@ impl Controller<'_> {
     /// Creates ACLs for a client. Until a mirror finds them in its source too, they are this cluster's
     /// own, so that a failover in between does not pass them on.
     pub fn create_local_acls(&self, acls: Vec<Option<Acl>>) -> Decision<SecurityResults<()>> {
-        let mut decision = self.create_acls(acls);
+        let mut decision = self.security.create_acls(acls);
         let created = decision.records.iter().filter_map(|record| match record {
             Record::Security(SecurityRecord::Acl(acl, _)) => Some(Arc::clone(acl)),
             _ => None,
@@ -267,7 +271,7 @@ impl Controller<'_> {
                     .filter(|acl| !mirror.copied_acls.contains(*acl) && !has_moved(mirror, acl));
                 let room = ACLS_MAX.saturating_sub(mirror.history.local_acls.len());
                 next.history.local_acls.extend(own.take(room).cloned());
-                decision.records.extend(self.mirror_record(name, next));
+                decision.records.extend(mirror_record(self.image, name, next));
             }
         }
         decision
@@ -291,7 +295,7 @@ impl Controller<'_> {
             report(&mut decision.reply, first, ProblemReason::AclsNotCopied, cause);
             acls.truncate(ACLS_MAX);
         }
-        let created = self.create_acls(acls.iter().cloned().map(Some).collect());
+        let created = self.security.create_acls(acls.iter().cloned().map(Some).collect());
         for (acl, result) in acls.iter().zip(created.reply) {
             match result {
                 Ok(()) => drop(decision.reply.insert(acl.to_string(), Vec::new())),

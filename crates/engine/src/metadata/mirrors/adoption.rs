@@ -10,9 +10,8 @@ use config::Properties;
 use wire::mirror::StopReason;
 use wire::ownership::{Object, ObjectKind};
 
-use super::SourceTopic;
+use super::{MirrorTopics, SourceTopic};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::metadata::controller::Controller;
 use crate::metadata::image::{Adoption, CommonEnd, Mirror, MirrorLink, Topic};
 use crate::metadata::record::Resource;
 use crate::mirror::{COPIED_SETTINGS, is_same_value};
@@ -87,7 +86,7 @@ impl<'a> FormerLinks<'a> {
     }
 }
 
-impl Controller<'_> {
+impl MirrorTopics<'_> {
     /// Completes the new `link` of an existing topic.
     pub(super) fn adopt(
         &self,
@@ -155,7 +154,7 @@ impl Controller<'_> {
             followed.insert(key.clone(), wanted.clone());
             let is_harmless = is_same_value(key, value, wanted)
                 || (source.empty_local != Some(topic.id)
-                    && !self.keeps_less(&overrides, &followed));
+                    && !self.topic_settings.keeps_less(&overrides, &followed));
             is_recorded || (mirror.spec.adopt_existing && is_harmless)
         });
         inherited

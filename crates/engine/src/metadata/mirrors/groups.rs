@@ -4,16 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::{Properties, SecurityConfig};
+use config::{Properties, SecurityConfig, Settings};
 use wire::acl::{Operation, ResourceType};
 use wire::mirror::{Problem, ProblemReason, SourceSettings};
-use wire::ownership::{Change, ObjectKind};
+use wire::ownership::{Actor, Change, ObjectKind};
 
 use super::ItemResults;
-use crate::metadata::configs::{AlterConfigs, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
-use crate::metadata::controller::{Controller, Decision};
+use super::records::mirror_record;
+use crate::metadata::configs::{AlterConfigs, ConfigControl, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
+use crate::metadata::decision::Decision;
 use crate::metadata::features::LEVEL_MIRROR_HISTORY;
-use crate::metadata::image::{FormerMirror, Mirror};
+use crate::metadata::image::{FormerMirror, Image, Mirror};
 use crate::metadata::record::{Record, Resource};
 
 /// For how many groups a mirror copies settings.
@@ -49,7 +50,24 @@ struct GroupPlan {
     local: Vec<String>,
 }
 
-impl Controller<'_> {
+/// Makes the settings of groups follow a mirror's source.
+///
+/// Invariant: a setting that is reported as local keeps its value.
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorGroups<'a> {
+    image: &'a Image,
+    configs: ConfigControl<'a>,
+}
+
+impl<'a> MirrorGroups<'a> {
+    pub(in crate::metadata) fn new(
+        image: &'a Image,
+        settings: &'a Settings,
+        actor: &'a Actor,
+    ) -> Self {
+        Self { image, configs: ConfigControl::new(image, settings, actor) }
+    }
+
     /// Applies the source's group settings.
     pub fn sync_mirror_groups(
         &self,
@@ -90,27 +108,8 @@ impl Controller<'_> {
                 .map(|it| Problem::new(it.reason, format_args!("group {id}: {}", it.message)));
             decision.reply.insert(id.clone(), Vec::from_iter(named));
         }
-        decision.records.extend(self.mirror_record(&sync.name, next));
+        decision.records.extend(mirror_record(self.image, &sync.name, next));
         decision
-    }
-
-    /// Returns the overrides that the mirror has not set, for the groups that it `follows`.
-    pub(super) fn local_group_settings(
-        &self,
-        mirror: &Mirror,
-        follows: impl Fn(&str) -> bool,
-    ) -> BTreeMap<String, Properties> {
-        let mut groups = BTreeMap::new();
-        for resource in self.image.configured_resources() {
-            let Resource::Group(id) = resource else { continue };
-            let copied = mirror.history.group_settings.get(&**id);
-            let mut local = Properties::clone(&self.image.config(resource));
-            local.retain(|key, value| copied.and_then(|copied| copied.get(key)) != Some(value));
-            if follows(id) && !local.is_empty() && groups.len() < GROUPS_MAX {
-                groups.insert(id.to_string(), local);
-            }
-        }
-        groups
     }
 
     fn plan_group(
@@ -167,6 +166,10 @@ impl Controller<'_> {
                 _ => {}
             }
         }
+        assert!(
+            plan.local.iter().all(|key| plan.overrides.get(key) == current.get(key)),
+            "local settings keep their values"
+        );
         plan
     }
 
@@ -190,13 +193,14 @@ impl Controller<'_> {
                 .map_err(|cause| refused(&cause))?;
             let configs =
                 plan.overrides.into_iter().map(|(key, value)| (key, Some(value))).collect();
-            let altered = self.alter_configs(vec![AlterConfigs { resource, configs }], false);
+            let altered =
+                self.configs.alter_configs(vec![AlterConfigs { resource, configs }], false);
             if let Some((_, Err(error))) = altered.reply.first() {
                 return Err(refused(&format_args!(
                     "{error}; hint: give the setting a value on this cluster"
                 )));
             }
-            records.extend(self.with_author(altered, mirror.author.as_ref()).records);
+            records.extend(self.configs.with_author(altered, mirror.author.as_ref()).records);
         }
         if plan.copied.is_empty() {
             mirror.history.group_settings.remove(id);
@@ -218,7 +222,7 @@ impl Controller<'_> {
         plan: &GroupPlan,
         security: &SecurityConfig,
     ) -> Result<(), String> {
-        self.require_level(LEVEL_MIRROR_HISTORY).map_err(|error| error.to_string())?;
+        self.image.require_level(LEVEL_MIRROR_HISTORY).map_err(|error| error.to_string())?;
         let copied = &mirror.history.group_settings;
         if copied.len() >= GROUPS_MAX && !copied.contains_key(id) {
             return Err(format!("a mirror copies those of at most {GROUPS_MAX} groups"));
@@ -250,4 +254,23 @@ impl Controller<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the overrides that the mirror has not set, for the groups that it `follows`.
+pub(super) fn local_group_settings(
+    image: &Image,
+    mirror: &Mirror,
+    follows: impl Fn(&str) -> bool,
+) -> BTreeMap<String, Properties> {
+    let mut groups = BTreeMap::new();
+    for resource in image.configured_resources() {
+        let Resource::Group(id) = resource else { continue };
+        let copied = mirror.history.group_settings.get(&**id);
+        let mut local = Properties::clone(&image.config(resource));
+        local.retain(|key, value| copied.and_then(|copied| copied.get(key)) != Some(value));
+        if follows(id) && !local.is_empty() && groups.len() < GROUPS_MAX {
+            groups.insert(id.to_string(), local);
+        }
+    }
+    groups
 }

@@ -4,40 +4,37 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::ids::{Offset, TopicId};
-use crate::metadata::controller::Controller;
-use crate::metadata::image::MirrorLink;
+use crate::metadata::image::{Image, MirrorLink};
 use crate::metadata::record::Record;
 
-impl Controller<'_> {
-    /// Appends the corrected links of the partitions for which a decision records a loss.
-    pub fn correct_mirror_links(&self, records: &mut Vec<Record>) {
-        let written: BTreeMap<TopicId, Option<&Arc<MirrorLink>>> = records
-            .iter()
-            .filter_map(|record| match record {
-                Record::MirrorLink { topic_id, link } => Some((*topic_id, link.as_ref())),
-                _ => None,
-            })
-            .collect();
-        let mut corrected = BTreeMap::new();
-        for record in records.iter() {
-            let Record::Partition { topic_id, index, partition } = record else { continue };
-            let Some(loss) = partition.truncations.last() else { continue };
-            let topic = self.image.topic_by_id(*topic_id);
-            let Some(link) = written.get(topic_id).copied().unwrap_or_else(|| topic?.link.as_ref())
-            else {
-                continue;
-            };
-            let is_known =
-                topic.and_then(|topic| topic.partition(*index)?.truncations.last()) == Some(loss);
-            let is_repair = link.history.rewinds.get(index) == Some(loss);
-            if !is_known && !is_repair {
-                let link = corrected.entry(*topic_id).or_insert_with(|| MirrorLink::clone(link));
-                forget_from(link, *index, loss.end_offset);
-            }
+/// Appends the corrected links of the partitions for which a decision records a loss.
+pub fn correct_mirror_links(image: &Image, records: &mut Vec<Record>) {
+    let written: BTreeMap<TopicId, Option<&Arc<MirrorLink>>> = records
+        .iter()
+        .filter_map(|record| match record {
+            Record::MirrorLink { topic_id, link } => Some((*topic_id, link.as_ref())),
+            _ => None,
+        })
+        .collect();
+    let mut corrected = BTreeMap::new();
+    for record in records.iter() {
+        let Record::Partition { topic_id, index, partition } = record else { continue };
+        let Some(loss) = partition.truncations.last() else { continue };
+        let topic = image.topic_by_id(*topic_id);
+        let Some(link) = written.get(topic_id).copied().unwrap_or_else(|| topic?.link.as_ref())
+        else {
+            continue;
+        };
+        let is_known =
+            topic.and_then(|topic| topic.partition(*index)?.truncations.last()) == Some(loss);
+        let is_repair = link.history.rewinds.get(index) == Some(loss);
+        if !is_known && !is_repair {
+            let link = corrected.entry(*topic_id).or_insert_with(|| MirrorLink::clone(link));
+            forget_from(link, *index, loss.end_offset);
         }
-        for (topic_id, link) in corrected {
-            records.push(Record::MirrorLink { topic_id, link: Some(Arc::new(link)) });
-        }
+    }
+    for (topic_id, link) in corrected {
+        records.push(Record::MirrorLink { topic_id, link: Some(Arc::new(link)) });
     }
 }
 

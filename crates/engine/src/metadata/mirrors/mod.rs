@@ -14,6 +14,7 @@ mod losses;
 mod new_copies;
 mod progress;
 mod promotion;
+mod records;
 mod repair;
 mod settings;
 #[cfg(test)]
@@ -21,24 +22,34 @@ mod tests;
 mod topics;
 
 pub use self::acls::AclSync;
-pub use self::groups::{GroupSync, SourceGroupSettings};
+pub use self::groups::{GroupSync, MirrorGroups, SourceGroupSettings};
+pub use self::losses::correct_mirror_links;
 pub use self::new_copies::SourceAcls;
 pub use self::progress::{CheckedEpoch, TopicProgress};
 pub use self::promotion::Promotions;
-pub use self::repair::{LogBounds, RepairReport, RepairTarget};
+pub(super) use self::records::{
+    mirror_history_removals, mirror_state_removals, mirror_that_needs_history,
+};
+pub use self::repair::{LogBounds, MirrorRepair, RepairReport, RepairTarget};
 pub use self::topics::{SourceTopic, TopicSync};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use config::Settings;
 use wire::mirror::{MirrorOperation, MirrorSpec, MirrorState, Problem};
+use wire::ownership::Actor;
 
+use self::records::{link_record, mirror_record};
 use super::configs::Author;
-use super::controller::{Controller, Decision};
+use super::decision::Decision;
 use super::features::{LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LevelTooLow};
-use super::image::{LinkHistory, Mirror, MirrorHistory, MirrorLink, MirrorPart, ProducerIdJump};
+use super::image::{Image, Mirror, MirrorHistory, MirrorLink, MirrorPart, ProducerIdJump};
+use super::incarnation::IncarnationControl;
 use super::record::Record;
-use crate::ids::TopicId;
+use super::security::SecurityControl;
+use super::topic_settings::TopicSettings;
+use super::topics::TopicCreation;
 use crate::mirror::check_spec;
 
 const MIRRORS_MAX: usize = 32;
@@ -118,24 +129,24 @@ fn next_state(current: MirrorState, wanted: MirrorState) -> Result<MirrorState, 
     }
 }
 
-impl Controller<'_> {
-    /// Returns the record that stores as much of a mirror as the metadata level allows, unless nothing has changed.
-    fn mirror_record(&self, name: &Arc<str>, mut mirror: Mirror) -> Option<Record> {
-        if !self.image.has_mirror_history() {
-            mirror.history = MirrorHistory::default();
-        }
-        let is_changed = self.image.mirror(name).is_none_or(|stored| **stored != mirror);
-        is_changed
-            .then(|| Record::Mirror { name: Arc::clone(name), mirror: Some(Arc::new(mirror)) })
-    }
+/// Decides a mirror's life cycle, from its definition to its promotion, and stores its progress.
+///
+/// Invariant: a requested state never undoes a promotion, and a cut-over knows where each copied
+/// partition ends.
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorControl<'a> {
+    image: &'a Image,
+    topic_settings: TopicSettings<'a>,
+    incarnations: IncarnationControl<'a>,
+}
 
-    /// Like [`Self::mirror_record`], for a link.
-    fn link_record(&self, topic_id: TopicId, mut link: MirrorLink) -> Option<Record> {
-        if !self.image.has_mirror_history() {
-            link.history = LinkHistory::default();
+impl<'a> MirrorControl<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self {
+            image,
+            topic_settings: TopicSettings::new(image, settings),
+            incarnations: IncarnationControl::new(image, settings),
         }
-        let stored = self.image.topic_by_id(topic_id).and_then(|topic| topic.link.as_deref());
-        (stored != Some(&link)).then(|| Record::MirrorLink { topic_id, link: Some(Arc::new(link)) })
     }
 
     /// Creates, changes or deletes a mirror.
@@ -147,7 +158,7 @@ impl Controller<'_> {
     }
 
     fn alter_mirror_records(&self, request: &AlterMirror) -> Result<Vec<Record>, MirrorError> {
-        self.require_level(LEVEL_MIRRORS)?;
+        self.image.require_level(LEVEL_MIRRORS)?;
         let name = &request.name;
         let existing = self.image.mirror(name);
         // A failover must work even if the operator does not. A resource's own state then follows.
@@ -183,7 +194,7 @@ impl Controller<'_> {
                     let mut link = MirrorLink::clone(link);
                     link.stopped.clear();
                     link.history.diverged_at.clear();
-                    self.link_record(topic.id, link)
+                    link_record(self.image, topic.id, link)
                 });
                 Ok(cleared.collect())
             }
@@ -209,7 +220,7 @@ impl Controller<'_> {
             .as_ref()
             .is_none_or(|part| part.topics != topics || part.groups != groups)
         {
-            self.require_level(LEVEL_MIRROR_HISTORY)?;
+            self.image.require_level(LEVEL_MIRROR_HISTORY)?;
             // The limits of a definition apply, but the list of topics may be empty.
             let limited = MirrorSpec {
                 exclude_topics: topics.clone(),
@@ -230,7 +241,7 @@ impl Controller<'_> {
             }
             mirror.history.part = Some(MirrorPart { topics, groups, is_done: false });
         }
-        Ok(Vec::from_iter(self.mirror_record(&request.name, mirror)))
+        Ok(Vec::from_iter(mirror_record(self.image, &request.name, mirror)))
     }
 
     /// Returns why a tenant may have no further mirror.
@@ -259,13 +270,13 @@ impl Controller<'_> {
         check_spec(name, spec).map_err(MirrorError::Invalid)?;
         let existing = self.image.mirror(name);
         if needs_history(spec) && !existing.is_some_and(|mirror| needs_history(&mirror.spec)) {
-            self.require_level(LEVEL_MIRROR_HISTORY)?;
+            self.image.require_level(LEVEL_MIRROR_HISTORY)?;
         }
         let others = || self.image.mirrors().filter(|(other, _)| *other != name);
         let copies_schemas = |it: &Mirror| {
             it.holds_registry || (it.spec.schema_registry.is_some() && it.state.is_copying())
         };
-        let refusal = if self.image.is_read_only_copy() || self.awaits_restore() {
+        let refusal = if self.image.is_read_only_copy() || self.incarnations.awaits_restore() {
             Some("this cluster is a read-only copy, or waits for its restore".to_owned())
         } else if others().count() >= MIRRORS_MAX {
             Some(format!("a cluster may have {MIRRORS_MAX} mirrors"))
@@ -313,6 +324,7 @@ impl Controller<'_> {
         mut mirror: Mirror,
     ) -> Result<Option<Record>, MirrorError> {
         let state = request.state.map_or(Ok(mirror.state), |it| next_state(mirror.state, it))?;
+        assert!(!mirror.state.is_promoted() || state == mirror.state, "a promotion is final");
         if state != mirror.state {
             mirror.state = state;
             mirror.state_since_ms = request.now_ms;
@@ -320,7 +332,7 @@ impl Controller<'_> {
         if state != MirrorState::Mirroring || request.operation == MirrorOperation::SetState {
             mirror.history.part.take_if(|part| !part.is_done);
         }
-        Ok(self.mirror_record(&request.name, mirror))
+        Ok(mirror_record(self.image, &request.name, mirror))
     }
 
     /// Moves the producer IDs out of the way of the copied ones. Otherwise a new producer's first
@@ -339,8 +351,9 @@ impl Controller<'_> {
     fn delete_mirror(&self, name: &Arc<str>, mirror: &Mirror, now_ms: i64) -> Vec<Record> {
         if self.image.read_only_topics(name).next().is_none() && !mirror.holds_registry {
             let topics = self.image.mirrored_topics(name);
-            let released = topics
-                .filter_map(|(topic, link)| self.link_record(topic.id, link.without_mirror()));
+            let released = topics.filter_map(|(topic, link)| {
+                link_record(self.image, topic.id, link.without_mirror())
+            });
             return released
                 .chain([Record::Mirror { name: Arc::clone(name), mirror: None }])
                 .collect();
@@ -349,14 +362,14 @@ impl Controller<'_> {
         // Topics that were cut over before the rest stay in the mirror, or it could adopt them again.
         if mirror.state.is_promoted() {
             for (topic, link) in self.image.mirrored_topics(name) {
-                records.extend(self.link_record(topic.id, link.without_mirror()));
+                records.extend(link_record(self.image, topic.id, link.without_mirror()));
             }
         }
         if mirror.state != MirrorState::Detached {
             let mut detached =
                 Mirror { state: MirrorState::Detached, state_since_ms: now_ms, ..mirror.clone() };
             detached.history.part = None;
-            records.extend(self.mirror_record(name, detached));
+            records.extend(mirror_record(self.image, name, detached));
         }
         records
     }
@@ -371,63 +384,47 @@ impl Controller<'_> {
     /// Records whether the schema registry may be in import mode for a mirror.
     pub fn set_holds_registry(&self, name: &Arc<str>, holds_registry: bool) -> Decision<()> {
         let record = self.image.mirror(name).and_then(|mirror| {
-            self.mirror_record(name, Mirror { holds_registry, ..Mirror::clone(mirror) })
+            mirror_record(self.image, name, Mirror { holds_registry, ..Mirror::clone(mirror) })
         });
         Decision { records: Vec::from_iter(record), reply: () }
     }
+}
 
-    /// Returns a mirror that would do harm without its history: it would copy moved topics and groups again, or a
-    /// standby's own retention or ACLs.
-    pub(super) fn mirror_that_needs_history(&self) -> Option<Arc<str>> {
-        let mut unfinished = self.image.mirrors().filter(|(_, mirror)| !mirror.state.is_promoted());
-        let found = unfinished.find(|(name, mirror)| {
-            let mut links = self.image.read_only_topics(name).map(|(_, link)| link);
-            !mirror.history.moved_groups.is_empty()
-                || !mirror.history.moved_topics.is_empty()
-                || links.any(|link| {
-                    link.holds_back_deletions() || (mirror.spec.acls && link.history.generation > 1)
-                })
-        });
-        found.map(|(name, _)| Arc::clone(name))
+/// Makes ACLs follow a mirror's source, and tells the copied ones from this cluster's own.
+///
+/// Invariant: a mirror that does not adopt deletes only ACLs that it has copied.
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorAcls<'a> {
+    image: &'a Image,
+    security: SecurityControl<'a>,
+}
+
+impl<'a> MirrorAcls<'a> {
+    pub(super) fn new(image: &'a Image, actor: &'a Actor) -> Self {
+        Self { image, security: SecurityControl::new(image, actor) }
     }
+}
 
-    /// Returns the records that discard the histories, if `level` cannot store them.
-    pub(super) fn mirror_history_removals(&self, level: i16) -> Vec<Record> {
-        let mut records = Vec::new();
-        if level >= LEVEL_MIRROR_HISTORY {
-            return records;
-        }
-        for source in self.image.former_sources() {
-            records.push(Record::FormerMirror { source: Arc::clone(source), former: None });
-        }
-        for (name, mirror) in self.image.mirrors() {
-            let history = MirrorHistory::default();
-            records.extend(self.mirror_record(name, Mirror { history, ..Mirror::clone(mirror) }));
-        }
-        // A lower level removes the links themselves.
-        for topic in
-            self.image.topics().chain(self.image.hidden_topics()).filter(|_| level >= LEVEL_MIRRORS)
-        {
-            if let Some(link) = &topic.link {
-                let history = LinkHistory::default();
-                records.extend(
-                    self.link_record(topic.id, MirrorLink { history, ..MirrorLink::clone(link) }),
-                );
-            }
-        }
-        records
-    }
+/// Creates and adopts a mirror's topics.
+///
+/// Invariant: a topic has one mirror.
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorTopics<'a> {
+    image: &'a Image,
+    settings: &'a Settings,
+    topic_settings: TopicSettings<'a>,
+    creation: TopicCreation<'a>,
+    acls: MirrorAcls<'a>,
+}
 
-    /// Lists what earlier mirrors have left, with the records that discard it.
-    pub(super) fn mirror_state_removals(&self) -> Vec<(String, Record)> {
-        let links = self.image.topics().filter(|it| it.link.is_some()).map(|topic| {
-            let description = format!("topic {} has producer IDs of another cluster", topic.name);
-            (description, Record::MirrorLink { topic_id: topic.id, link: None })
-        });
-        let jump = (self.image.producer_id_jump() != ProducerIdJump::default()).then(|| {
-            let record = Record::ProducerIdJump(ProducerIdJump::default());
-            ("the cluster has had a mirror".to_owned(), record)
-        });
-        links.chain(jump).collect()
+impl<'a> MirrorTopics<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings, actor: &'a Actor) -> Self {
+        Self {
+            image,
+            settings,
+            topic_settings: TopicSettings::new(image, settings),
+            creation: TopicCreation::new(image, settings),
+            acls: MirrorAcls::new(image, actor),
+        }
     }
 }

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use config::SecurityConfig;
 use wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 
-use super::SourceTopic;
 use super::acls::ACLS_MAX;
-use crate::metadata::controller::Controller;
+use super::{MirrorAcls, SourceTopic};
 use crate::metadata::image::{Mirror, Topic};
 use crate::metadata::record::Record;
 use crate::mirror::ANYONE;
@@ -62,7 +61,7 @@ fn new_reader<'a>(current: &'a BTreeSet<Acl>, former: &'a BTreeSet<Acl>) -> Opti
     candidates.into_iter().find(|it| may_read(current, it) && !may_read(former, it))
 }
 
-impl Controller<'_> {
+impl MirrorAcls<'_> {
     pub(super) fn local_acls<'a>(&'a self, topic: &'a str) -> Vec<&'a Acl> {
         let acls = self.image.security().acls.for_resource(ResourceType::Topic, topic);
         acls.flat_map(|by_principal| by_principal.values().flatten()).map(|acl| &**acl).collect()
@@ -109,7 +108,7 @@ impl Controller<'_> {
         if !denials.is_empty() && mirror.copied_acls.len() + denials.len() > ACLS_MAX {
             return Err(format!("it needs its ACLs, and a mirror copies at most {ACLS_MAX}"));
         }
-        let created = self.create_acls(denials.into_iter().map(Some).collect());
+        let created = self.security.create_acls(denials.into_iter().map(Some).collect());
         for result in created.reply {
             result.map_err(|error| format!("its ACLs cannot be copied: {error}"))?;
         }

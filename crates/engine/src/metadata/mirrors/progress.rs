@@ -1,14 +1,14 @@
 //! Stores what the leaders report about a mirror's partitions.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use wire::mirror::StopReason;
 
+use super::MirrorControl;
+use super::records::link_record;
 use crate::ids::{LeaderEpoch, Offset, TopicId};
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::image::{MirrorLink, Topic};
-use crate::metadata::record::Resource;
 use crate::mirror::SourceEpoch;
 
 /// The shortest interval at which a compacted topic's progress is stored.
@@ -40,7 +40,7 @@ pub struct CheckedEpoch {
     pub needs_recount: bool,
 }
 
-impl Controller<'_> {
+impl MirrorControl<'_> {
     /// Stores the progress that must survive a restart.
     pub fn record_mirror_progress(
         &self,
@@ -48,7 +48,7 @@ impl Controller<'_> {
     ) -> Decision<()> {
         let records = progress.iter().filter_map(|(id, progress)| {
             let topic = self.image.topic_by_id(*id)?;
-            self.link_record(*id, self.advanced_link(topic, progress)?)
+            link_record(self.image, *id, self.advanced_link(topic, progress)?)
         });
         Decision { records: records.collect(), reply: () }
     }
@@ -102,8 +102,7 @@ impl Controller<'_> {
         if age < PROGRESS_INTERVAL_MIN_MS {
             return false;
         }
-        let overrides = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
-        let config = self.settings.topic_lenient(&overrides);
+        let config = self.topic_settings.of(topic);
         let retention_ms = link
             .history
             .tombstone_retention

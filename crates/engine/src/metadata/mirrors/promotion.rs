@@ -6,8 +6,11 @@ use std::sync::Arc;
 use wire::acl::{Acl, ResourceType};
 use wire::mirror::MirrorState;
 
+use super::MirrorControl;
+use super::groups::local_group_settings;
+use super::records::{link_record, mirror_record};
 use crate::ids::TopicId;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::image::{FormerMirror, Mirror, MirrorLink, Promotion, Topic};
 use crate::metadata::record::{Record, Resource};
 use crate::mirror::{COPIED_SETTINGS, Selection};
@@ -30,7 +33,7 @@ pub struct Promotions {
     pub now_ms: i64,
 }
 
-impl Controller<'_> {
+impl MirrorControl<'_> {
     /// Promotes all topics of a mirror, or its pending part, at once. Does nothing unless the mirror
     /// is still as `observed`, and a cut-over has seen every partition.
     pub fn promote_mirror(
@@ -90,16 +93,17 @@ impl Controller<'_> {
             link.history
                 .recent_producers
                 .extend(promotions.recent_producers.get(&topic.id).into_iter().flatten());
-            records.extend(self.link_record(topic.id, link));
+            records.extend(link_record(self.image, topic.id, link));
         }
         records.extend(self.former_mirror_records(mirror));
-        records.extend(self.mirror_record(name, next));
+        records.extend(mirror_record(self.image, name, next));
         Some(records)
     }
 
     fn record_local_settings(&self, topic: &Topic, link: &mut MirrorLink) {
         let overrides = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
-        link.history.had_own_retention |= self.keeps_less(&link.settings, &overrides);
+        link.history.had_own_retention |=
+            self.topic_settings.keeps_less(&link.settings, &overrides);
         for (key, value) in overrides.iter() {
             if COPIED_SETTINGS.contains(&key.as_str()) && link.settings.get(key) != Some(value) {
                 link.history.local_settings.insert(key.clone(), value.clone());
@@ -134,7 +138,7 @@ impl Controller<'_> {
         let follows =
             |group: &str| selection.has_group(group) && !mirror.history.has_released(group);
         former.local_group_settings.retain(|group, _| !follows(group));
-        former.local_group_settings.extend(self.local_group_settings(mirror, follows));
+        former.local_group_settings.extend(local_group_settings(self.image, mirror, follows));
         let former = (former != FormerMirror::default()).then(|| Arc::new(former));
         if former.as_ref() == stored {
             return Vec::new();

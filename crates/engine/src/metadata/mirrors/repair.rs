@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use config::Settings;
 use wire::mirror::{MirrorState, StopReason};
-use wire::ownership::{Change, Object, ObjectKind};
+use wire::ownership::{Actor, Change, Object, ObjectKind};
 
 use super::MirrorError;
+use super::records::link_record;
 use crate::ids::{LeaderEpoch, Offset, TopicPartition};
 use crate::metadata::capacity::{Capacities, FILL_MAX_PERCENT, Room};
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::features::LEVEL_MIRROR_HISTORY;
-use crate::metadata::image::{LogTruncation, MirrorLink, Partition, Topic};
-use crate::metadata::record::{Record, Resource};
+use crate::metadata::image::{Image, LogTruncation, MirrorLink, Partition, Topic};
+use crate::metadata::record::Record;
+use crate::metadata::topic_settings::TopicSettings;
 
 /// The partitions to repair.
 #[derive(Clone, Debug)]
@@ -65,7 +68,25 @@ enum Repair {
     Rewind(Offset, LogBounds),
 }
 
-impl Controller<'_> {
+/// Repairs the stopped partitions of a mirror.
+///
+/// Invariant: it changes only topics that are still read-only.
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorRepair<'a> {
+    image: &'a Image,
+    actor: &'a Actor,
+    topic_settings: TopicSettings<'a>,
+}
+
+impl<'a> MirrorRepair<'a> {
+    pub(in crate::metadata) fn new(
+        image: &'a Image,
+        settings: &'a Settings,
+        actor: &'a Actor,
+    ) -> Self {
+        Self { image, actor, topic_settings: TopicSettings::new(image, settings) }
+    }
+
     /// Repairs partitions, or previews that.
     pub fn repair_mirror(
         &self,
@@ -105,13 +126,13 @@ impl Controller<'_> {
                     Err(cause) => report.refused.push(format!("{}-{index}: {cause}", topic.name)),
                 }
             }
-            records.extend(self.link_record(topic.id, next));
+            records.extend(link_record(self.image, topic.id, next));
         }
         Decision { records, reply: Ok(report) }.unless_validate_only(target.is_preview)
     }
 
     fn check_repair_target(&self, target: &RepairTarget) -> Result<(), MirrorError> {
-        self.require_level(LEVEL_MIRROR_HISTORY)?;
+        self.image.require_level(LEVEL_MIRROR_HISTORY)?;
         let mirror = self
             .image
             .mirror(&target.mirror)
@@ -148,8 +169,8 @@ impl Controller<'_> {
         const DELETE: &str = "save what you need, and delete the topic here to copy it again; to keep settings such as \
                               its tiering, pause the mirror until you have created the topic with them";
         let partition = topic.partition(index).ok_or("there is no such partition")?;
-        let overrides = self.image.config(&Resource::Topic(Arc::clone(&topic.name)));
-        let is_compacted = self.settings.topic_lenient(&overrides).cleanup_policy.compact;
+        assert!(link.promotion.is_none(), "a promoted topic is not repaired");
+        let is_compacted = self.topic_settings.of(topic).cleanup_policy.compact;
         let stop = link.stopped.get(&index);
         match stop {
             Some(StopReason::SourceRecreated) => {

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use config::Properties;
 use config::rows::topic as topic_rows;
+use config::{Properties, Settings};
 use wire::mirror::{Problem, ProblemReason, StopReason};
+use wire::ownership::Actor;
 
 use super::SourceTopic;
-use crate::metadata::controller::Controller;
-use crate::metadata::image::{MirrorLink, TombstoneRetention, Topic};
+use super::records::link_record;
+use crate::metadata::image::{Image, MirrorLink, TombstoneRetention, Topic};
+use crate::metadata::ownership::SettingsGuard;
 use crate::metadata::record::{Record, Resource};
+use crate::metadata::topic_settings::TopicSettings;
 use crate::mirror::{COPIED_SETTINGS, SourceCompaction, is_same_value, unread_settings};
 
 fn problem(reason: ProblemReason, topic: &str, cause: impl std::fmt::Display) -> Problem {
@@ -43,7 +46,27 @@ pub(super) fn record_tombstone_retention(link: &mut MirrorLink, source: &SourceT
     }
 }
 
-impl Controller<'_> {
+/// Makes the settings of topics follow a mirror's source, with the rights of the mirror.
+///
+/// Invariant: an override that someone else has set on this cluster does not follow.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MirrorSettings<'a> {
+    image: &'a Image,
+    settings: &'a Settings,
+    topic_settings: TopicSettings<'a>,
+    guard: SettingsGuard<'a>,
+}
+
+impl<'a> MirrorSettings<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings, actor: &'a Actor) -> Self {
+        Self {
+            image,
+            settings,
+            topic_settings: TopicSettings::new(image, settings),
+            guard: SettingsGuard::new(image, settings, actor),
+        }
+    }
+
     /// Returns the records that apply the source's settings to an existing topic, and store its link.
     pub(super) fn update_settings(
         &self,
@@ -53,15 +76,17 @@ impl Controller<'_> {
         problems: &mut Vec<Problem>,
     ) -> Vec<Record> {
         let Some(wanted) = source.copied_settings() else {
-            let unread = self.unread_settings(source, &link);
+            let unread = check_settings_read(self.image, source, &link);
             problems.extend(unread.map(|it| problem(it.reason, &topic.name, it.message)));
-            return Vec::from_iter(self.link_record(topic.id, link));
+            return Vec::from_iter(link_record(self.image, topic.id, link));
         };
         let resource = Resource::Topic(Arc::clone(&topic.name));
         let overrides = self.image.config(&resource);
         link.history.ignored_settings.retain(|key, ignored| {
             wanted.get(key).is_some_and(|value| is_same_value(key, value, ignored))
-                || self.keeps_less(&overrides, &with_keys(&overrides, &wanted, &[key]))
+                || self
+                    .topic_settings
+                    .keeps_less(&overrides, &with_keys(&overrides, &wanted, &[key]))
         });
         let followed = self.follow_settings(source, &overrides, &link, problems);
         let settings = self.permitted_settings(topic, &link, followed, problems);
@@ -91,19 +116,8 @@ impl Controller<'_> {
             records.push(Record::Config { resource: resource.clone(), key: key.into(), value });
         }
         link.settings = settings;
-        records.extend(self.link_record(topic.id, link));
+        records.extend(link_record(self.image, topic.id, link));
         records
-    }
-
-    pub(super) fn unread_settings(
-        &self,
-        source: &SourceTopic,
-        link: &MirrorLink,
-    ) -> Option<Problem> {
-        let overrides = self.image.config(&Resource::Topic(source.name.as_str().into()));
-        let is_chosen =
-            |key: &str| overrides.contains_key(key) && overrides.get(key) != link.settings.get(key);
-        unread_settings(&source.settings, self.image.topic(&source.name).is_some(), is_chosen)
     }
 
     fn shorter_retention(
@@ -130,8 +144,8 @@ impl Controller<'_> {
                 differences.push(format!("{key} is {here} here and {there} in the source"));
             }
         }
-        let is_shorter =
-            !keys.is_empty() && self.keeps_less(&with_keys(overrides, wanted, &keys), overrides);
+        let is_shorter = !keys.is_empty()
+            && self.topic_settings.keeps_less(&with_keys(overrides, wanted, &keys), overrides);
         is_shorter
             .then(|| problem(ProblemReason::ShorterRetention, &topic.name, differences.join(", ")))
     }
@@ -161,11 +175,13 @@ impl Controller<'_> {
             .stopped
             .values()
             .any(|reason| matches!(reason, StopReason::Diverged | StopReason::SourceTruncated));
-        let obstacle = if (is_unconfirmed || is_contradicted) && self.keeps_less(&current, &next) {
+        let obstacle = if (is_unconfirmed || is_contradicted)
+            && self.topic_settings.keeps_less(&current, &next)
+        {
             let cause = "the source's retention or cleanup policy waits until the source is known to continue its records";
             Some(problem(ProblemReason::SettingsNotCopied, &topic.name, cause))
         } else {
-            let refusal = self.check_topic_settings(&topic.name, &next).err();
+            let refusal = self.guard.check_topic_settings(&topic.name, &next).err();
             refusal.map(|refusal| Problem::new(ProblemReason::SettingsNotCopied, refusal))
         };
         if let Some(obstacle) = obstacle {
@@ -173,7 +189,7 @@ impl Controller<'_> {
             // Changes that are harmless alone may not be so together.
             for key in std::mem::take(&mut keys) {
                 keys.push(key);
-                if self.keeps_less(&current, &applying(&keys)) {
+                if self.topic_settings.keeps_less(&current, &applying(&keys)) {
                     keys.pop();
                 }
             }
@@ -233,6 +249,22 @@ impl Controller<'_> {
                 }
             }
         }
+        assert!(
+            accepted.iter().all(|key| overrides.get(*key) == link.settings.get(*key)),
+            "local overrides do not follow"
+        );
         with_keys(&link.settings, &wanted, &accepted)
     }
+}
+
+/// Returns the problem, if the source's settings could not be read.
+pub(super) fn check_settings_read(
+    image: &Image,
+    source: &SourceTopic,
+    link: &MirrorLink,
+) -> Option<Problem> {
+    let overrides = image.config(&Resource::Topic(source.name.as_str().into()));
+    let is_chosen =
+        |key: &str| overrides.contains_key(key) && overrides.get(key) != link.settings.get(key);
+    unread_settings(&source.settings, image.topic(&source.name).is_some(), is_chosen)
 }

@@ -9,11 +9,12 @@ use wire::mirror::{Problem, ProblemReason, SourceSettings, StopReason};
 use wire::ownership::{Change, ObjectKind};
 
 use super::new_copies::is_new_copy;
-use super::settings::record_tombstone_retention;
-use super::{ItemResults, SourceAcls};
+use super::records::{link_record, mirror_record};
+use super::settings::{MirrorSettings, check_settings_read, record_tombstone_retention};
+use super::{ItemResults, MirrorTopics, SourceAcls};
 use crate::ids::TopicId;
 use crate::metadata::capacity::Disks;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::image::{Mirror, MirrorLink, Topic};
 use crate::metadata::record::Resource;
 use crate::metadata::topics::{NewPartitions, NewTopic};
@@ -72,7 +73,7 @@ fn not_mirrored(topic: &str, cause: impl std::fmt::Display) -> Problem {
     Problem::new(ProblemReason::TopicNotMirrored, format_args!("topic {topic}: {cause}"))
 }
 
-impl Controller<'_> {
+impl MirrorTopics<'_> {
     /// Applies the source's topics, and returns a result for each that the mirror should copy.
     pub fn sync_mirror_topics(
         &self,
@@ -86,6 +87,8 @@ impl Controller<'_> {
         let Some(mirror) = self.image.mirror(&sync.name).filter(is_current) else {
             return Decision::reply_only(ItemResults::new());
         };
+        let actor = mirror.actor();
+        let settings = MirrorSettings::new(self.image, self.settings, &actor);
         let mut next = Mirror::clone(mirror);
         let mut records = Vec::new();
         let mut results = ItemResults::new();
@@ -101,7 +104,8 @@ impl Controller<'_> {
             let local = self.image.topic(&source.name);
             let link = self.link_for(sync, mirror, source, security).and_then(|link| {
                 if is_new_copy(local.map(|it| &**it), source) {
-                    records.extend(self.guard_new_copy(&mut next, source, &sync.acls, security)?);
+                    records
+                        .extend(self.acls.guard_new_copy(&mut next, source, &sync.acls, security)?);
                 }
                 Ok(link)
             });
@@ -109,7 +113,7 @@ impl Controller<'_> {
                 (Err(cause), _) => problems.push(not_mirrored(&source.name, cause)),
                 (Ok(mut link), None) => {
                     let mut overrides = self.own_settings_of_deleted(source);
-                    link.settings = self.follow_settings(source, &overrides, &link, problems);
+                    link.settings = settings.follow_settings(source, &overrides, &link, problems);
                     overrides.extend(link.settings.clone());
                     record_tombstone_retention(&mut link, source);
                     new_topics.push(self.new_mirrored_topic(mirror, source, &overrides));
@@ -119,7 +123,7 @@ impl Controller<'_> {
                 (Ok(mut link), Some(local)) if !link.is_from(source.id) => {
                     let indexes = (0..).take(local.partitions.len());
                     link.stopped.extend(indexes.map(|index| (index, StopReason::SourceRecreated)));
-                    records.extend(self.link_record(local.id, link));
+                    records.extend(link_record(self.image, local.id, link));
                 }
                 (Ok(mut link), Some(local)) => {
                     // The source may have undeleted the topic.
@@ -133,24 +137,23 @@ impl Controller<'_> {
                             assignments: None,
                         });
                     }
-                    records.extend(
-                        self.acting_for(&mirror.actor())
-                            .update_settings(local, link, source, problems),
-                    );
+                    records.extend(settings.update_settings(local, link, source, problems));
                 }
             }
         }
-        let created = self.create_topics_on(new_topics, false, &sync.disks);
+        let created = self.creation.create_topics_on(new_topics, false, &sync.disks);
         records.extend(created.records);
         for (name, result) in created.reply {
             match result {
-                Ok(topic) => records.extend(self.link_record(topic.id, new_links[&name].clone())),
+                Ok(topic) => {
+                    records.extend(link_record(self.image, topic.id, new_links[&name].clone()));
+                }
                 Err(error) => {
                     results.entry(name.clone()).or_default().push(not_mirrored(&name, error));
                 }
             }
         }
-        let added = self.create_partitions_as(grown, true, &sync.disks);
+        let added = self.creation.create_partitions_as(grown, true, &sync.disks);
         records.extend(added.records);
         for (name, result) in added.reply {
             if let Err(error) = result {
@@ -159,7 +162,7 @@ impl Controller<'_> {
         }
         if !records.is_empty() {
             next.source_cluster_id = Some(Arc::clone(&sync.source_cluster_id));
-            records.extend(self.mirror_record(&sync.name, next));
+            records.extend(mirror_record(self.image, &sync.name, next));
         }
         Decision { records, reply: results }
     }
@@ -209,7 +212,7 @@ impl Controller<'_> {
             self.adopt(mirror, local, source, &mut link);
         }
         // The default retention could delete what the source keeps.
-        match self.unread_settings(source, &link) {
+        match check_settings_read(self.image, source, &link) {
             Some(problem) if !problem.reason.is_notice() => Err(problem.message),
             _ => Ok(link),
         }

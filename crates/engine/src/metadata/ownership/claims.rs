@@ -8,7 +8,7 @@ use wire::acl::{Acl, Permission};
 use wire::ownership::{Actor, Claim, Object, ObjectKind, Owner, OwnerKind, Ownership, Protection};
 
 use super::Refusal;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::Image;
 use crate::metadata::record::Record;
@@ -16,57 +16,54 @@ use crate::metadata::security::NAME_BYTES_MAX;
 
 const OWNERS_MAX: usize = 250_000;
 
-impl Controller<'_> {
-    /// Applies claims in order, and returns a result for each.
-    pub fn alter_owners(
-        &self,
-        claims: Vec<Claim>,
-    ) -> Decision<Result<Vec<Result<(), Refusal>>, LevelTooLow>> {
-        if let Err(error) = self.require_level(LEVEL_PROTECTION) {
-            return Decision::reply_only(Err(error));
-        }
-        let users = LazyCell::new(|| users_with(self.image, |_| true));
-        let mut image = self.image.clone();
-        let mut records = Vec::new();
-        let results = claims.into_iter().map(|claim| {
-            let has_access =
-                claim.object.kind == ObjectKind::User && users.contains(&*claim.object.name);
-            let result = next_ownership(&image, &claim, has_access);
-            // The previous owner is gone even if its successor is refused.
-            let release = Claim { ownership: None, may_adopt: false, ..claim };
-            let ownership = result
-                .clone()
-                .or_else(|refusal| next_ownership(&image, &release, has_access).or(Err(refusal)))?
-                .map(Arc::new);
-            if image.ownership(&release.object) != ownership.as_ref() {
-                let record = Record::Owner { object: release.object, ownership };
-                image.apply(&record);
-                records.push(record);
-            }
-            result.map(drop)
-        });
-        Decision { reply: Ok(results.collect()), records }
+/// Applies claims in order, and returns a result for each.
+pub fn alter_owners(
+    image: &Image,
+    claims: Vec<Claim>,
+) -> Decision<Result<Vec<Result<(), Refusal>>, LevelTooLow>> {
+    if let Err(error) = image.require_level(LEVEL_PROTECTION) {
+        return Decision::reply_only(Err(error));
     }
+    let users = LazyCell::new(|| users_with(image, |_| true));
+    let mut image = image.clone();
+    let mut records = Vec::new();
+    let results = claims.into_iter().map(|claim| {
+        let has_access =
+            claim.object.kind == ObjectKind::User && users.contains(&*claim.object.name);
+        let result = next_ownership(&image, &claim, has_access);
+        // The previous owner is gone even if its successor is refused.
+        let release = Claim { ownership: None, may_adopt: false, ..claim };
+        let ownership = result
+            .clone()
+            .or_else(|refusal| next_ownership(&image, &release, has_access).or(Err(refusal)))?
+            .map(Arc::new);
+        if image.ownership(&release.object) != ownership.as_ref() {
+            let record = Record::Owner { object: release.object, ownership };
+            image.apply(&record);
+            records.push(record);
+        }
+        result.map(drop)
+    });
+    Decision { reply: Ok(results.collect()), records }
+}
 
-    /// Returns the records that forget the orphaned users whose last access `records` remove.
-    pub(in crate::metadata) fn revoked_orphans(&self, records: &[Record]) -> Vec<Record> {
-        let orphans: Vec<&Object> = self
-            .image
-            .owners()
-            .filter(|(object, it)| object.kind == ObjectKind::User && it.is_orphaned)
-            .map(|(it, _)| it)
-            .collect();
-        if orphans.is_empty() {
-            return Vec::new();
-        }
-        let mut image = self.image.clone();
-        for record in records {
-            image.apply(record);
-        }
-        let users = users_with(&image, |acl| acl.permission == Permission::Allow);
-        let revoked = orphans.into_iter().filter(|it| !users.contains(&*it.name));
-        revoked.map(|it| Record::Owner { object: it.clone(), ownership: None }).collect()
+/// Returns the records that forget the orphaned users whose last access `records` remove.
+pub(in crate::metadata) fn revoked_orphans(image: &Image, records: &[Record]) -> Vec<Record> {
+    let orphans: Vec<&Object> = image
+        .owners()
+        .filter(|(object, it)| object.kind == ObjectKind::User && it.is_orphaned)
+        .map(|(it, _)| it)
+        .collect();
+    if orphans.is_empty() {
+        return Vec::new();
     }
+    let mut image = image.clone();
+    for record in records {
+        image.apply(record);
+    }
+    let users = users_with(&image, |acl| acl.permission == Permission::Allow);
+    let revoked = orphans.into_iter().filter(|it| !users.contains(&*it.name));
+    revoked.map(|it| Record::Owner { object: it.clone(), ownership: None }).collect()
 }
 
 /// Returns the users that have a password, or an ACL that no mirror has copied.

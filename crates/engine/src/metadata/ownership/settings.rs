@@ -1,56 +1,44 @@
 //! Finds the changes of settings that would remove records or protection.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use config::{Properties, Settings, TopicConfig};
+use config::{Properties, Settings};
 use wire::ownership::{Actor, Change, Object, ObjectKind};
 
 use super::{DELETION_PROTECTION, Refusal, decide};
-use crate::metadata::controller::Controller;
 use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, Resource};
+use crate::metadata::topic_settings::{Defaults, TopicSettings, removes_sooner};
 
 pub(super) fn is_protecting(overrides: &Properties) -> bool {
     overrides.get(DELETION_PROTECTION).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Whether `next` removes some record sooner than `current` does.
-fn keeps_less(current: &TopicConfig, next: &TopicConfig) -> bool {
-    let limits = |it: &TopicConfig| {
-        let deleting =
-            |limit: i64| if it.cleanup_policy.delete && limit >= 0 { limit } else { i64::MAX };
-        let compacting = |limit: i64| if it.cleanup_policy.compact { limit } else { i64::MAX };
-        [
-            deleting(it.retention_ms),
-            deleting(it.retention_bytes),
-            compacting(it.min_compaction_lag_ms),
-            compacting(it.delete_retention_ms),
-        ]
-    };
-    let drops_bucket =
-        |it: &TopicConfig| !it.remote_storage_enable && it.remote_log_delete_on_disable;
-    limits(next).into_iter().zip(limits(current)).any(|(next, current)| next < current)
-        || (drops_bucket(next) && !drops_bucket(current))
+/// Refuses the changes of settings with which the actor would remove records or protection that it
+/// may not remove.
+///
+/// Invariant: it judges one resource at a time, so that no change passes under another's check.
+#[derive(Clone, Copy, Debug)]
+pub struct SettingsGuard<'a> {
+    image: &'a Image,
+    settings: &'a Settings,
+    actor: &'a Actor,
+    topic_settings: TopicSettings<'a>,
 }
 
-/// A broker's settings before and after a change.
-struct Defaults {
-    current: Settings,
-    next: Settings,
-}
-
-impl Defaults {
-    fn keeps_less(&self, current: &Properties, next: &Properties) -> bool {
-        keeps_less(&self.current.topic_lenient(current), &self.next.topic_lenient(next))
+impl<'a> SettingsGuard<'a> {
+    pub(in crate::metadata) fn new(
+        image: &'a Image,
+        settings: &'a Settings,
+        actor: &'a Actor,
+    ) -> Self {
+        Self { image, settings, actor, topic_settings: TopicSettings::new(image, settings) }
     }
-}
 
-impl Controller<'_> {
-    /// Whether a topic with the overrides `next` removes some record sooner than with `current`.
-    pub(in crate::metadata) fn keeps_less(&self, current: &Properties, next: &Properties) -> bool {
-        self.possible_defaults(self.image).iter().any(|it| it.keeps_less(current, next))
+    /// Returns the guard of another image.
+    pub(in crate::metadata) fn at(self, image: &'a Image) -> Self {
+        Self::new(image, self.settings, self.actor)
     }
 
     /// Returns the image after a change of a resource's settings, if the actor may make it.
@@ -61,6 +49,10 @@ impl Controller<'_> {
     ) -> Result<Image, Refusal> {
         let mut next = self.image.clone();
         for record in records {
+            assert!(
+                matches!(record, Record::Config { resource: changed, .. } if changed == resource),
+                "the records change only the resource that is checked"
+            );
             next.apply(record);
         }
         match resource {
@@ -88,14 +80,13 @@ impl Controller<'_> {
         let Err(refusal) = decide(self.actor, &object, Change::ShortenRetention, &facts) else {
             return Ok(());
         };
-        if self.keeps_less(&current, next) { Err(refusal) } else { Ok(()) }
+        if self.topic_settings.keeps_less(&current, next) { Err(refusal) } else { Ok(()) }
     }
 
     /// Checks that the actor may change the broker settings that topics inherit, to those in `next`.
     fn check_defaults(&self, next: &Image) -> Result<(), Refusal> {
-        let none = Properties::new();
-        let mut defaults = self.possible_defaults(next);
-        defaults.retain(|it| it.current.topic_lenient(&none) != it.next.topic_lenient(&none));
+        let mut defaults = self.topic_settings.possible_defaults(next);
+        defaults.retain(Defaults::differ);
         if defaults.is_empty() {
             return Ok(());
         }
@@ -114,9 +105,9 @@ impl Controller<'_> {
         // If only a dynamic setting keeps more, its removal is refused instead.
         let current = [self.settings, file.as_ref().unwrap_or(self.settings)];
         self.check_inheriting_topics(|overrides| {
-            current
-                .iter()
-                .all(|it| keeps_less(&it.topic_lenient(overrides), &next.topic_lenient(overrides)))
+            current.iter().all(|it| {
+                removes_sooner(&it.topic_lenient(overrides), &next.topic_lenient(overrides))
+            })
         })
     }
 
@@ -137,69 +128,28 @@ impl Controller<'_> {
         }
         Ok(())
     }
+}
 
-    /// Returns the settings that a topic may inherit on some broker.
-    fn possible_defaults(&self, next: &Image) -> Vec<Defaults> {
-        let mut files = vec![self.settings.clone()];
-        // A dedicated controller does not know the brokers' files, so it tries the extremes. The operator gives all nodes the same.
-        let is_declared = self.image.ownership(&Object::new(ObjectKind::Cluster, "")).is_some();
-        if self.settings.broker.is_controller_only() && !is_declared {
-            const LONGEST: &str = "9223372036854775807";
-            for (limit, policy) in [("-1", "delete"), ("1", "delete"), ("1", "compact")] {
-                let lag = if limit == "-1" { LONGEST } else { "0" };
-                let file = [
-                    ("log.cleaner.min.compaction.lag.ms", lag),
-                    ("log.cleaner.delete.retention.ms", lag),
-                    ("log.retention.ms", limit),
-                    ("log.retention.bytes", limit),
-                    ("log.cleanup.policy", policy),
-                ];
-                let file = file.map(|(key, value)| (key.to_owned(), value.to_owned()));
-                files.push(Settings::resolve(file.into()).expect("the settings are valid"));
-            }
-        }
-        let brokers = self.image.brokers().map(|(id, _)| Resource::Broker(id));
-        let layers: BTreeSet<_> =
-            brokers.map(|it| (self.image.config(&it), next.config(&it))).collect();
-        let mut defaults = Vec::new();
-        for file in &files {
-            let resolve = |image: &Image, layer: &Properties| {
-                file.with_dynamic_lenient(&image.config(&Resource::AllBrokers), layer)
-                    .unwrap_or_else(|_| file.clone())
-            };
-            defaults.extend(layers.iter().map(|(old, new)| Defaults {
-                current: resolve(self.image, old),
-                next: resolve(next, new),
-            }));
-        }
-        defaults
+/// Refuses the protecting setting while some broker may ignore it.
+pub(in crate::metadata) fn check_protection_level(
+    image: &Image,
+    overrides: &Properties,
+) -> Result<(), LevelTooLow> {
+    if overrides.contains_key(DELETION_PROTECTION) {
+        image.require_level(LEVEL_PROTECTION)
+    } else {
+        Ok(())
     }
+}
 
-    /// Refuses the protecting setting while some broker may ignore it.
-    pub(in crate::metadata) fn check_protection_level(
-        &self,
-        overrides: &Properties,
-    ) -> Result<(), LevelTooLow> {
-        if overrides.contains_key(DELETION_PROTECTION) {
-            self.require_level(LEVEL_PROTECTION)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Lists the topics that have the protecting setting, with the records that remove it.
-    pub(in crate::metadata) fn protection_removals(&self) -> Vec<(String, Record)> {
-        let resources = self.image.configured_resources();
-        let protected =
-            resources.filter(|it| self.image.config(it).contains_key(DELETION_PROTECTION));
-        let removals = protected.map(|it| {
-            let record = Record::Config {
-                resource: it.clone(),
-                key: DELETION_PROTECTION.into(),
-                value: None,
-            };
-            (format!("topic {} has {DELETION_PROTECTION}", it.name()), record)
-        });
-        removals.collect()
-    }
+/// Lists the topics that have the protecting setting, with the records that remove it.
+pub(in crate::metadata) fn protection_removals(image: &Image) -> Vec<(String, Record)> {
+    let resources = image.configured_resources();
+    let protected = resources.filter(|it| image.config(it).contains_key(DELETION_PROTECTION));
+    let removals = protected.map(|it| {
+        let record =
+            Record::Config { resource: it.clone(), key: DELETION_PROTECTION.into(), value: None };
+        (format!("topic {} has {DELETION_PROTECTION}", it.name()), record)
+    });
+    removals.collect()
 }

@@ -6,6 +6,7 @@ use super::{Facts, Refusal, decide};
 use crate::metadata::invariants_test::Cluster;
 use crate::metadata::{
     AlterConfigsError, ConfigChange, ConfigOperation, IncrementalAlterConfigs, Resource,
+    alter_owners,
 };
 
 fn actor(text: &str) -> Actor {
@@ -68,7 +69,7 @@ fn request(resource: &Resource, settings: &str) -> IncrementalAlterConfigs {
 
 fn is_refused(cluster: &mut Cluster, resource: &Resource, settings: &str) -> bool {
     let request = request(resource, settings);
-    match cluster.run(|c| c.incremental_alter_configs(vec![request], false)).remove(0).1 {
+    match cluster.run(|c| c.configs().incremental_alter_configs(vec![request], false)).remove(0).1 {
         Ok(()) => false,
         Err(AlterConfigsError::Refused(_)) => true,
         Err(error) => panic!("{settings}: {error}"),
@@ -113,10 +114,10 @@ fn a_user_with_access_is_not_taken_and_not_forgotten() {
             previous_owner: Owner::parse(previous),
             may_adopt,
         };
-        cluster.run(|c| c.alter_owners(vec![claim])).unwrap().remove(0)
+        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap().remove(0)
     };
     let acl = wire::acl::Acl::from_parts([2, 3, 3, 3], ["orders", "User:lab.backup", "*"]);
-    cluster.run(|c| c.create_acls(vec![acl]));
+    cluster.run(|c| c.security().create_acls(vec![acl]));
     let exists = Err(Refusal::Exists(object.clone()));
     assert_eq!(claim(&mut cluster, "User lab/backup", "", false), exists);
     claim(&mut cluster, "User kafka/backup", "", true).unwrap();
@@ -124,7 +125,7 @@ fn a_user_with_access_is_not_taken_and_not_forgotten() {
     claim(&mut cluster, "", "User kafka/backup", false).unwrap();
     assert!(cluster.image.ownership(&object).unwrap().is_orphaned);
     assert_eq!(claim(&mut cluster, "User lab/backup", "", false), exists);
-    cluster.run(|c| c.delete_acls(vec![Some(wire::acl::AclFilter::default())]));
+    cluster.run(|c| c.security().delete_acls(vec![Some(wire::acl::AclFilter::default())]));
     assert_eq!(cluster.image.ownership(&object), None);
     claim(&mut cluster, "User lab/backup", "", false).unwrap();
 }
@@ -143,7 +144,7 @@ fn retention_is_not_shortened_through_what_a_topic_inherits() {
         request(&topic, "retention.ms="),
         request(&Resource::AllBrokers, "log.retention.ms=1"),
     ];
-    assert!(cluster.run(|c| c.incremental_alter_configs(both, false))[1].1.is_err());
+    assert!(cluster.run(|c| c.configs().incremental_alter_configs(both, false))[1].1.is_err());
     assert!(!is_refused(
         &mut cluster,
         &Resource::Broker(crate::BrokerId(2)),
@@ -166,7 +167,7 @@ fn topic_stays_protected_after_its_resource_is_gone() {
             previous_owner: Owner::parse(previous),
             may_adopt: false,
         };
-        cluster.run(|c| c.alter_owners(vec![claim])).unwrap().remove(0)
+        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap().remove(0)
     };
     claim(&mut cluster, "Topic shop/a", "").unwrap();
     assert!(!is_refused(&mut cluster, &topic, "klamm.deletion.protection=true"));
@@ -178,7 +179,9 @@ fn topic_stays_protected_after_its_resource_is_gone() {
     for (who, change) in [("console", Change::Delete), ("Mirror lab/copy", Change::Adopt)] {
         assert!(cluster.image.check_change(&actor(who), &object, change).is_err(), "{who}");
     }
-    cluster.run(|c| c.delete_topics(vec![crate::metadata::TopicRef::Name("a".to_owned())], 0));
+    cluster.run(|c| {
+        c.topic_deletion().delete_topics(vec![crate::metadata::TopicRef::Name("a".to_owned())], 0)
+    });
     assert_eq!(cluster.image.ownership(&object), None);
 }
 
@@ -199,7 +202,7 @@ fn groups_and_subjects_stay_protected_until_they_are_forgotten() {
         let release =
             Claim { previous_owner: Owner::parse(owner), may_adopt: false, ..forget.clone() };
         cluster
-            .run(|c| c.alter_owners(vec![declare, forget.clone(), release.clone(), release]))
+            .run(|c| alter_owners(c.image, vec![declare, forget.clone(), release.clone(), release]))
             .unwrap();
         let may_delete =
             |who| cluster.image.check_change(&actor(who), &object, Change::Delete).is_ok();
@@ -207,7 +210,7 @@ fn groups_and_subjects_stay_protected_until_they_are_forgotten() {
             ["console", "Connector lab/sink", "client"].map(may_delete),
             [false, false, true]
         );
-        cluster.run(|c| c.alter_owners(vec![forget])).unwrap();
+        cluster.run(|c| alter_owners(c.image, vec![forget])).unwrap();
         assert_eq!(cluster.image.ownership(&object), None);
     }
 }
@@ -229,7 +232,7 @@ fn protection_passes_neither_to_a_pipeline_nor_to_another_team() {
             previous_owner: Owner::parse(previous),
             may_adopt: false,
         };
-        cluster.run(|c| c.alter_owners(vec![claim])).unwrap().remove(0).is_ok()
+        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap().remove(0).is_ok()
     };
     assert!(!is_accepted(ObjectKind::Topic, "Topic lab/a", "Clients", ""));
     assert!(is_accepted(ObjectKind::Group, "ConsumerGroup shop/a", "Tools", ""));

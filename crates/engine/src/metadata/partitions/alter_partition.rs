@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 
-use super::super::brokers::UnknownBroker;
-use super::super::controller::{Controller, Decision};
-use super::super::image::{Partition, Topic};
+use super::super::decision::Decision;
+use super::super::image::{Partition, Topic, UnknownBroker};
 use super::super::record::Record;
+use super::ReplicationControl;
 use super::change::{PartitionChangeBuilder, is_live};
 
 /// A leader's proposal for one partition's ISR.
@@ -92,7 +92,7 @@ impl AlterPartitionError {
 /// One result per partition, with its state after the change.
 pub type AlterPartitionReply = Vec<((TopicId, i32), Result<Partition, AlterPartitionError>)>;
 
-impl Controller<'_> {
+impl ReplicationControl<'_> {
     /// Applies ISR proposals. Proposing the current ISR also increments the partition epoch, which
     /// invalidates earlier proposals that are still in flight.
     ///
@@ -104,7 +104,7 @@ impl Controller<'_> {
         broker_epoch: i64,
         requests: Vec<AlterPartition>,
     ) -> Decision<Result<AlterPartitionReply, UnknownBroker>> {
-        if let Err(error) = self.registered_broker(leader, broker_epoch) {
+        if let Err(error) = self.image.registered_broker(leader, broker_epoch) {
             return Decision::reply_only(Err(error));
         }
         let mut records = BTreeMap::new();
@@ -161,7 +161,8 @@ impl Controller<'_> {
             return Ok(with_next_partition_epoch(partition));
         }
         let change =
-            PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic)).set_isr(ids);
+            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic))
+                .set_isr(ids);
         Ok(change.build().unwrap_or_else(|| with_next_partition_epoch(partition)))
     }
 
@@ -189,7 +190,8 @@ impl Controller<'_> {
         if request.leader_epoch < partition.leader_epoch {
             return Err(AlterPartitionError::FencedLeaderEpoch { current: partition.leader_epoch });
         }
-        let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+        let change =
+            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic));
         let is_unreadable = request.partition_epoch == AlterPartition::UNREADABLE;
         let is_last_isr_member =
             partition.leader.is_none() && partition.isr == [id] && partition.elr.is_empty();

@@ -27,7 +27,7 @@ fn proposal(cluster: &Cluster, isr: &[(i32, i64)]) -> AlterPartition {
 }
 
 fn run(cluster: &mut Cluster, request: AlterPartition) -> Result<(), E> {
-    let reply = cluster.run(|c| c.alter_partitions(BrokerId(1), 1, vec![request]));
+    let reply = cluster.run(|c| c.replication().alter_partitions(BrokerId(1), 1, vec![request]));
     reply.unwrap().remove(0).1.map(|_| ())
 }
 
@@ -84,11 +84,17 @@ fn stale_or_invalid_proposal_is_rejected() {
 fn only_the_leader_with_its_current_broker_epoch_may_propose() {
     let mut cluster = cluster();
     let valid = proposal(&cluster, &[(1, 1)]);
-    let from_follower = cluster.run(|c| c.alter_partitions(BrokerId(2), 2, vec![valid.clone()]));
+    let from_follower =
+        cluster.run(|c| c.replication().alter_partitions(BrokerId(2), 2, vec![valid.clone()]));
     let expected = E::InvalidRequest("only the leader can change the ISR");
     assert_eq!(from_follower.unwrap().remove(0).1, Err(expected));
-    assert!(cluster.run(|c| c.alter_partitions(BrokerId(1), 9, vec![valid.clone()])).is_err());
-    let twice = cluster.run(|c| c.alter_partitions(BrokerId(1), 1, vec![valid.clone(), valid]));
+    assert!(
+        cluster
+            .run(|c| c.replication().alter_partitions(BrokerId(1), 9, vec![valid.clone()]))
+            .is_err()
+    );
+    let twice = cluster
+        .run(|c| c.replication().alter_partitions(BrokerId(1), 1, vec![valid.clone(), valid]));
     let results: Vec<bool> = twice.unwrap().iter().map(|(_, result)| result.is_ok()).collect();
     assert_eq!(results, [true, false]);
 }
@@ -98,7 +104,7 @@ fn delayed_proposal_does_not_add_a_restarted_replica() {
     let mut cluster = cluster();
     let delayed = proposal(&cluster, &[(1, 1), (2, 2), (3, 3)]);
     let new_disk = Registration { directory: wire::Uuid([9; 16]), ..registration(3, 2) };
-    cluster.run(|c| c.register_broker(new_disk)).unwrap();
+    cluster.run(|c| c.brokers().register_broker(new_disk)).unwrap();
     let id = BrokerId(3);
     let fenced = E::IneligibleReplica { id, reason: "fenced" };
     assert_eq!(run(&mut cluster, delayed.clone()), Err(fenced));
@@ -161,14 +167,15 @@ fn damaged_replica_leaves_isr_and_elr_if_others_remain() {
         // A damage report is accepted even with a stale partition epoch.
         let damaged = AlterPartition { partition_epoch: 0, ..proposal(&cluster, &[]) };
         let epoch = i64::from(id);
-        let reply = cluster.run(|c| c.alter_partitions(BrokerId(id), epoch, vec![damaged]));
+        let reply =
+            cluster.run(|c| c.replication().alter_partitions(BrokerId(id), epoch, vec![damaged]));
         assert!(reply.unwrap().remove(0).1.is_ok());
         assert_eq!(cluster.partition_state(), after, "{id} of {before}");
     }
     let mut cluster = Cluster::with_brokers(4);
     cluster.set_partition("1/1,2,3/1,2,3");
     let damaged = proposal(&cluster, &[]);
-    let reply = cluster.run(|c| c.alter_partitions(BrokerId(4), 4, vec![damaged]));
+    let reply = cluster.run(|c| c.replication().alter_partitions(BrokerId(4), 4, vec![damaged]));
     let expected = E::InvalidRequest("the broker is not a replica of the partition");
     assert_eq!(reply.unwrap().remove(0).1, Err(expected));
 }
@@ -190,7 +197,7 @@ fn unreadable_replica_loses_leadership_even_as_the_last_isr_member() {
         let unreadable = AlterPartition { partition_epoch, ..proposal(&cluster, &[]) };
         assert_eq!(run(&mut cluster, unreadable), Ok(()), "{before}");
         assert_eq!(cluster.partition_state(), after, "{before}");
-        let elected = cluster.run(|c| c.elect_leaders(ElectionType::Unclean, None));
+        let elected = cluster.run(|c| c.replication().elect_leaders(ElectionType::Unclean, None));
         assert_eq!(elected.len(), usize::from(after.starts_with('-')), "{before}");
         assert!(!cluster.partition_state().starts_with('-'), "{before}");
     }

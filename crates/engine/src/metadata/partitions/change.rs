@@ -211,7 +211,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         let is_removed = |id: &BrokerId| !self.next.replicas.contains(id);
         let bump_leader_epoch =
             self.bump_leader_epoch || is_new_leader || self.current.replicas.iter().any(is_removed);
-        assert!(self.next.leader.is_none_or(|leader| self.next.isr.contains(&leader)));
+        if let Some(leader) = self.next.leader {
+            assert!(self.next.isr.contains(&leader), "a leader is in the ISR");
+            assert!(is_live(self.image, leader), "a leader is live");
+        }
         self.next.leader_epoch =
             LeaderEpoch(self.current.leader_epoch.0 + i32::from(bump_leader_epoch));
         self.next.partition_epoch += 1;

@@ -17,7 +17,7 @@ fn check(
 ) {
     let mut cluster = Cluster::with_brokers(4);
     for id in fenced {
-        cluster.run(|c| c.fence_broker(BrokerId(*id), i64::from(*id), true)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(*id), i64::from(*id), true)).unwrap();
     }
     for id in stopping {
         cluster.begin_shutdown(*id);

@@ -3,9 +3,10 @@
 
 use crate::ids::BrokerId;
 
-use super::super::controller::{Controller, Decision};
-use super::super::image::{Partition, Topic};
+use super::super::decision::Decision;
+use super::super::image::{Image, Partition, Topic};
 use super::super::record::Record;
+use super::ReplicationControl;
 use super::change::{PartitionChangeBuilder, accepts_leadership};
 
 /// The kind of election, which determines the replicas that may be elected.
@@ -14,7 +15,7 @@ pub enum ElectionType {
     /// Elects the first replica, if it is in sync.
     Preferred,
     /// Elects the first live replica of a partition without a leader. Committed records that it
-    /// lacks are lost. This is the fallback of [`Controller::elect_unclean`] for brokers that
+    /// lacks are lost. This is the fallback of [`crate::metadata::UncleanRecovery::elect_unclean`] for brokers that
     /// cannot report their logs.
     Unclean,
 }
@@ -59,7 +60,7 @@ pub enum ElectLeaderError {
 /// One result per partition.
 pub type ElectLeadersReply = Vec<((String, i32), Result<(), ElectLeaderError>)>;
 
-impl Controller<'_> {
+impl ReplicationControl<'_> {
     /// Elects leaders for the given partitions, or for all if `None`. In the latter case, the reply
     /// omits the partitions that needed no election.
     pub fn elect_leaders(
@@ -68,7 +69,7 @@ impl Controller<'_> {
         partitions: Option<Vec<(String, i32)>>,
     ) -> Decision<ElectLeadersReply> {
         let is_all = partitions.is_none();
-        let mut requested = partitions.unwrap_or_else(|| self.all_partitions());
+        let mut requested = partitions.unwrap_or_else(|| all_partitions(self.image));
         requested.sort();
         requested.dedup();
         let mut decision = Decision::reply_only(Vec::new());
@@ -88,14 +89,6 @@ impl Controller<'_> {
         decision
     }
 
-    pub(super) fn all_partitions(&self) -> Vec<(String, i32)> {
-        let topics = self.image.topics();
-        let partitions = topics.flat_map(|topic| {
-            (0..).zip(&topic.partitions).map(|(index, _)| (topic.name.to_string(), index))
-        });
-        partitions.collect()
-    }
-
     pub(super) fn elect_leader(
         &self,
         election: ElectionType,
@@ -103,7 +96,9 @@ impl Controller<'_> {
         partition: &Partition,
     ) -> Result<Partition, ElectLeaderError> {
         // Built lazily, because most partitions need no election when all are requested.
-        let change = || PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+        let change = || {
+            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic))
+        };
         match election {
             ElectionType::Preferred => {
                 let id = partition.replicas[0];
@@ -136,6 +131,14 @@ impl Controller<'_> {
         );
         Decision { records, reply: () }
     }
+}
+
+pub(super) fn all_partitions(image: &Image) -> Vec<(String, i32)> {
+    let topics = image.topics();
+    let partitions = topics.flat_map(|topic| {
+        (0..).zip(&topic.partitions).map(|(index, _)| (topic.name.to_string(), index))
+    });
+    partitions.collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::metadata::{AlterConfigs, Resource};
 
 fn elect(cluster: &mut Cluster, election: ElectionType) -> Result<(), E> {
     let partitions = Some(vec![("t".to_owned(), 0)]);
-    cluster.run(|c| c.elect_leaders(election, partitions)).remove(0).1
+    cluster.run(|c| c.replication().elect_leaders(election, partitions)).remove(0).1
 }
 
 #[test]
@@ -28,11 +28,11 @@ fn unclean_election_applies_only_to_a_leaderless_partition() {
     let mut cluster = Cluster::with_brokers(2);
     cluster.set_partition("1/1,2/1");
     assert_eq!(elect(&mut cluster, ElectionType::Unclean), Err(E::NotNeeded));
-    cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, true)).unwrap();
     assert_eq!(cluster.partition_state(), "-/1,2/1");
     assert_eq!(elect(&mut cluster, ElectionType::Unclean), Ok(()));
     assert_eq!(cluster.partition_state(), "2/1,2/2");
-    cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(2), 2, true)).unwrap();
     assert_eq!(elect(&mut cluster, ElectionType::Unclean), Err(E::NoneAvailable));
 }
 
@@ -41,10 +41,10 @@ fn electing_all_partitions_omits_those_that_need_no_election() {
     let mut cluster = Cluster::with_brokers(2);
     cluster.create("a", 2, 1);
     cluster.set_partition("2/1,2/1,2");
-    let reply = cluster.run(|c| c.elect_leaders(ElectionType::Preferred, None));
+    let reply = cluster.run(|c| c.replication().elect_leaders(ElectionType::Preferred, None));
     assert_eq!(reply, [(("t".to_owned(), 0), Ok(()))]);
     let unknown = Some(vec![("t".to_owned(), 1), ("no".to_owned(), 0)]);
-    let reply = cluster.run(|c| c.elect_leaders(ElectionType::Preferred, unknown));
+    let reply = cluster.run(|c| c.replication().elect_leaders(ElectionType::Preferred, unknown));
     assert!(reply.iter().all(|(_, result)| *result == Err(E::UnknownPartition)));
 }
 
@@ -52,11 +52,11 @@ fn electing_all_partitions_omits_those_that_need_no_election() {
 fn lowering_min_isr_clears_the_elr() {
     let mut cluster = Cluster::with_brokers(2).with_setting("min.insync.replicas", "2");
     cluster.set_partition("1/1,2/1/2");
-    assert_eq!(cluster.run(|c| c.reevaluate_partitions()), ());
+    assert_eq!(cluster.run(|c| c.replication().reevaluate_partitions()), ());
     assert_eq!(cluster.partition_state(), "1/1,2/1/2");
     let configs = vec![("min.insync.replicas".to_owned(), Some("1".to_owned()))];
     let request = AlterConfigs { resource: Resource::Topic("t".into()), configs };
-    assert_eq!(cluster.run(|c| c.alter_configs(vec![request], false))[0].1, Ok(()));
-    cluster.run(|c| c.reevaluate_partitions());
+    assert_eq!(cluster.run(|c| c.configs().alter_configs(vec![request], false))[0].1, Ok(()));
+    cluster.run(|c| c.replication().reevaluate_partitions());
     assert_eq!(cluster.partition_state(), "1/1,2/1");
 }

@@ -8,9 +8,10 @@
 
 use crate::ids::{BrokerId, TopicId};
 
-use super::super::controller::{Controller, Decision};
+use super::super::decision::Decision;
 use super::super::image::{Image, Partition};
 use super::super::record::Record;
+use super::ReplicationControl;
 use super::change::{PartitionChangeBuilder, is_active, is_live};
 
 /// A planned change of one partition's leader.
@@ -49,7 +50,7 @@ impl Handover {
     }
 }
 
-impl Controller<'_> {
+impl ReplicationControl<'_> {
     /// Takes the planned leader changes out of a decision's records, and returns them. All other
     /// changes to those partitions stay.
     pub fn defer_handovers(&self, records: &mut Vec<Record>) -> Vec<Handover> {
@@ -101,7 +102,11 @@ impl Controller<'_> {
             let Handover { topic_id, index, successor, .. } = attempt.handover;
             let topic = self.image.topic_by_id(topic_id).expect("an attempt has a topic");
             let current = topic.partition(index).expect("an attempt has a partition");
-            let change = PartitionChangeBuilder::new(self.image, current, self.min_isr(topic));
+            let change = PartitionChangeBuilder::new(
+                self.image,
+                current,
+                self.topic_settings.min_isr(topic),
+            );
             // A reassignment that removes the successor would pass the leadership on.
             let next =
                 change.set_leader(successor).build().filter(|it| it.leader == Some(successor));

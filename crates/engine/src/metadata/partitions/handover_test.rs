@@ -5,7 +5,7 @@
 use super::{Handover, HandoverAttempt};
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::Cluster;
-use crate::metadata::{Controller, ElectionType, Record};
+use crate::metadata::{Controller, ElectionType, Record, ReplicationControl};
 
 fn cluster_with(partition: &str) -> Cluster {
     let mut cluster = Cluster::with_brokers(4).with_setting("min.insync.replicas", "2");
@@ -13,8 +13,8 @@ fn cluster_with(partition: &str) -> Cluster {
     cluster
 }
 
-fn controller(cluster: &Cluster) -> Controller<'_> {
-    Controller::new(&cluster.image, &cluster.settings)
+fn replication(cluster: &Cluster) -> ReplicationControl<'_> {
+    ReplicationControl::new(&cluster.image, &cluster.settings)
 }
 
 /// Applies a decision without its handovers, and returns them.
@@ -22,24 +22,25 @@ fn decide(
     cluster: &mut Cluster,
     decision: impl Fn(Controller<'_>) -> Vec<Record>,
 ) -> Vec<Handover> {
-    let mut records = decision(controller(cluster));
-    let handovers = controller(cluster).defer_handovers(&mut records);
+    let mut records = decision(Controller::new(&cluster.image, &cluster.settings));
+    let handovers = replication(cluster).defer_handovers(&mut records);
     records.iter().for_each(|record| cluster.image.apply(record));
     handovers
 }
 
 fn elect(cluster: &mut Cluster) -> HandoverAttempt {
-    let handovers = decide(cluster, |it| it.elect_leaders(ElectionType::Preferred, None).records);
+    let handovers =
+        decide(cluster, |it| it.replication().elect_leaders(ElectionType::Preferred, None).records);
     handovers[0].attempt(&cluster.image).unwrap()
 }
 
 fn fence(cluster: &mut Cluster, id: i32) -> Vec<Handover> {
     let epoch = cluster.image.broker(BrokerId(id)).unwrap().epoch;
-    decide(cluster, |it| it.fence_broker(BrokerId(id), epoch, true).records)
+    decide(cluster, |it| it.brokers().fence_broker(BrokerId(id), epoch, true).records)
 }
 
 fn complete(cluster: &mut Cluster, attempt: HandoverAttempt) -> String {
-    let records = controller(cluster).complete_handovers(&[attempt]).records;
+    let records = replication(cluster).complete_handovers(&[attempt]).records;
     records.iter().for_each(|record| cluster.image.apply(record));
     cluster.partition_state()
 }
@@ -82,8 +83,8 @@ fn handover_ends_when_the_successor_fails() {
 #[test]
 fn new_controller_finds_the_handover_of_a_reassignment() {
     let mut cluster = cluster_with("1/4,3,2,1/1,2,3,4//3,4/1,2");
-    assert_eq!(controller(&cluster).pending_isr_removals(), []);
-    let handovers = decide(&mut cluster, |it| it.reevaluate_partitions().records);
+    assert_eq!(replication(&cluster).pending_isr_removals(), []);
+    let handovers = decide(&mut cluster, |it| it.replication().reevaluate_partitions().records);
     let attempt = handovers[0].attempt(&cluster.image).unwrap();
     assert_eq!(complete(&mut cluster, attempt), "4/4,3,2,1/1,2,3,4//3,4/1,2");
 }

@@ -13,9 +13,10 @@
 
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 
-use super::super::controller::{Controller, Decision};
+use super::super::decision::Decision;
 use super::super::image::{Partition, Topic};
 use super::super::record::Record;
+use super::ReplicationControl;
 use super::change::{PartitionChangeBuilder, is_active, is_live};
 
 /// A replica that leaves the ISR once its broker confirms that another broker leads.
@@ -31,7 +32,7 @@ pub struct PendingIsrRemoval {
     pub leader_epoch: LeaderEpoch,
 }
 
-impl Controller<'_> {
+impl ReplicationControl<'_> {
     /// Returns all pending ISR removals.
     pub fn pending_isr_removals(&self) -> Vec<PendingIsrRemoval> {
         let mut removals = Vec::new();
@@ -66,8 +67,11 @@ impl Controller<'_> {
             let to_remove = self.replicas_to_remove(topic, partition);
             let is_stopping = |id: &BrokerId| !is_active(self.image, *id);
             let all_confirmed = to_remove.iter().filter(|id| !is_stopping(id)).all(has_confirmed);
-            let mut change =
-                PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+            let mut change = PartitionChangeBuilder::new(
+                self.image,
+                partition,
+                self.topic_settings.min_isr(topic),
+            );
             for id in to_remove
                 .iter()
                 .filter(|id| has_confirmed(id) && (is_stopping(id) || all_confirmed))
@@ -90,7 +94,8 @@ impl Controller<'_> {
             // A leader that is being removed hands over first.
             removing.contains(id)
                 && !removing.contains(leader)
-                && partition.can_complete_reassignment(self.min_isr(topic), is_broker_active)
+                && partition
+                    .can_complete_reassignment(self.topic_settings.min_isr(topic), is_broker_active)
         };
         let is_stopping = |id: &BrokerId| is_live(self.image, *id) && !is_active(self.image, *id);
         let must_leave =

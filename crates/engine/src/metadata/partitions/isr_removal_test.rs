@@ -9,7 +9,7 @@ use crate::metadata::Controller;
 use crate::metadata::invariants_test::Cluster;
 
 fn pending_removals(cluster: &Cluster) -> Vec<PendingIsrRemoval> {
-    Controller::new(&cluster.image, &cluster.settings).pending_isr_removals()
+    Controller::new(&cluster.image, &cluster.settings).replication().pending_isr_removals()
 }
 
 /// In a cluster of brokers 1 to 4, checks which removals are pending, and the partition's state
@@ -53,9 +53,9 @@ fn removal_from_an_older_leader_epoch_is_ignored() {
     cluster.set_partition("1/1,2,3/1,2,3");
     cluster.begin_shutdown(3);
     let removals = pending_removals(&cluster);
-    cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, true)).unwrap();
     assert_eq!(cluster.partition_state(), "2/1,2,3/2,3");
-    cluster.run(|c| c.remove_from_isr(&removals));
+    cluster.run(|c| c.replication().remove_from_isr(&removals));
     assert_eq!(cluster.partition_state(), "2/1,2,3/2,3", "the broker may have led in between");
     cluster.apply_isr_removals();
     assert_eq!(cluster.partition_state(), "2/1,2,3/2");
@@ -67,13 +67,13 @@ fn reassigned_replicas_are_removed_together() {
     cluster.set_partition("4/4,3,2,1/1,2,3,4//3,4/1,2");
     let removals = pending_removals(&cluster);
     for removal in &removals {
-        cluster.run(|c| c.remove_from_isr(&[*removal]));
+        cluster.run(|c| c.replication().remove_from_isr(&[*removal]));
         assert_eq!(cluster.partition_state(), "4/4,3,2,1/1,2,3,4//3,4/1,2", "{removal:?}");
     }
     // A stopping broker is removed without waiting for the others, which then no longer wait for
     // it.
     cluster.begin_shutdown(1);
-    cluster.run(|c| c.remove_from_isr(&removals[..1]));
+    cluster.run(|c| c.replication().remove_from_isr(&removals[..1]));
     assert_eq!(cluster.partition_state(), "4/4,3,2,1/2,3,4//3,4/1,2");
     cluster.apply_isr_removals();
     assert_eq!(cluster.partition_state(), "4/4,3/3,4");

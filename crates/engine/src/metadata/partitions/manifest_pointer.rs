@@ -10,9 +10,9 @@
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::tier::ManifestPointer;
 
-use super::super::brokers::UnknownBroker;
-use super::super::controller::{Controller, Decision};
+use super::super::decision::Decision;
 use super::super::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
+use super::super::image::{Image, UnknownBroker};
 use super::super::record::Record;
 
 /// A leader's request to commit its partition's manifest pointer.
@@ -62,94 +62,90 @@ pub enum CommitTierError {
     InvalidRequest(&'static str),
 }
 
-impl Controller<'_> {
-    /// Commits a manifest pointer by compare-and-set. Repeating the latest commit succeeds, because
-    /// its response may have been lost.
-    pub fn commit_tier(
-        &self,
-        leader: BrokerId,
-        broker_epoch: i64,
-        request: CommitTier,
-    ) -> Decision<Result<(), CommitTierError>> {
-        match self.check_pointer_update(leader, broker_epoch, &request) {
-            Ok(true) => {
-                let CommitTier { topic_id, index, pointer } = request;
-                Decision {
-                    records: vec![Record::ManifestPointer { topic_id, index, pointer }],
-                    reply: Ok(()),
-                }
+/// Commits a manifest pointer by compare-and-set. Repeating the latest commit succeeds, because
+/// its response may have been lost.
+pub fn commit_tier(
+    image: &Image,
+    leader: BrokerId,
+    broker_epoch: i64,
+    request: CommitTier,
+) -> Decision<Result<(), CommitTierError>> {
+    match check_pointer_update(image, leader, broker_epoch, &request) {
+        Ok(true) => {
+            let CommitTier { topic_id, index, pointer } = request;
+            Decision {
+                records: vec![Record::ManifestPointer { topic_id, index, pointer }],
+                reply: Ok(()),
             }
-            Ok(false) => Decision::reply_only(Ok(())),
-            Err(error) => Decision::reply_only(Err(error)),
         }
+        Ok(false) => Decision::reply_only(Ok(())),
+        Err(error) => Decision::reply_only(Err(error)),
     }
+}
 
-    /// Records that a deleted topic's objects have been removed from the bucket.
-    pub fn complete_remote_deletion(&self, topic_id: TopicId) -> Decision<()> {
-        let is_pending = self.image.pending_remote_deletions().any(|pending| pending == topic_id);
-        let record =
-            is_pending.then_some(Record::PendingRemoteDeletion { topic_id, is_pending: false });
-        Decision { records: record.into_iter().collect(), reply: () }
-    }
+/// Records that a deleted topic's objects have been removed from the bucket.
+pub fn complete_remote_deletion(image: &Image, topic_id: TopicId) -> Decision<()> {
+    let is_pending = image.pending_remote_deletions().any(|pending| pending == topic_id);
+    let record =
+        is_pending.then_some(Record::PendingRemoteDeletion { topic_id, is_pending: false });
+    Decision { records: record.into_iter().collect(), reply: () }
+}
 
-    /// Whether the topic ID is neither an existing topic nor a pending remote deletion.
-    pub fn is_unknown_topic(&self, topic_id: TopicId) -> Decision<bool> {
-        let is_pending_deletion =
-            self.image.pending_remote_deletions().any(|pending| pending == topic_id);
-        Decision::reply_only(self.image.topic_by_id(topic_id).is_none() && !is_pending_deletion)
-    }
+/// Whether the topic ID is neither an existing topic nor a pending remote deletion.
+pub fn is_unknown_topic(image: &Image, topic_id: TopicId) -> Decision<bool> {
+    let is_pending_deletion = image.pending_remote_deletions().any(|pending| pending == topic_id);
+    Decision::reply_only(image.topic_by_id(topic_id).is_none() && !is_pending_deletion)
+}
 
-    /// Validates a commit. Returns `false` if it repeats the current pointer.
-    fn check_pointer_update(
-        &self,
-        leader: BrokerId,
-        broker_epoch: i64,
-        request: &CommitTier,
-    ) -> Result<bool, CommitTierError> {
-        self.require_level(LEVEL_TIERED_STORAGE)?;
-        self.registered_broker(leader, broker_epoch)?;
-        let topic =
-            self.image.topic_by_id(request.topic_id).ok_or(CommitTierError::UnknownTopicId)?;
-        let partition = topic.partition(request.index).ok_or(CommitTierError::UnknownPartition)?;
-        let (pointer, current) = (&request.pointer, partition.leader_epoch);
-        if pointer.epoch > current {
-            return Err(CommitTierError::NotController);
-        }
-        if pointer.epoch < current {
-            return Err(CommitTierError::FencedLeaderEpoch { current });
-        }
-        if partition.leader != Some(leader) {
-            return Err(CommitTierError::InvalidRequest("only the leader can commit a manifest"));
-        }
-        let existing = topic.manifest_pointers.get(&request.index);
-        if existing == Some(pointer) {
-            return Ok(false);
-        }
-        let (current, start, end) = existing
-            .map_or((0, 0, 0), |existing| (existing.generation, existing.start, existing.end));
-        if pointer.generation > current.saturating_add(1) {
-            return Err(CommitTierError::NotController);
-        }
-        if pointer.generation <= current {
-            return Err(CommitTierError::InvalidUpdateVersion { current });
-        }
-        if existing.is_some_and(|existing| existing.manifest == pointer.manifest) {
-            return Err(CommitTierError::InvalidRequest("the manifest is already committed"));
-        }
-        if pointer.start < start || pointer.end < end || pointer.start > pointer.end {
-            return Err(CommitTierError::InvalidRequest(
-                "remote start and end offsets must not decrease, and start must not exceed end",
-            ));
-        }
-        if pointer.cleaned_offset < existing.map_or(0, |existing| existing.cleaned_offset)
-            || pointer.cleaned_offset > pointer.end
-        {
-            return Err(CommitTierError::InvalidRequest(
-                "the compacted offset must not decrease or exceed the remote end offset",
-            ));
-        }
-        Ok(true)
+/// Validates a commit. Returns `false` if it repeats the current pointer.
+fn check_pointer_update(
+    image: &Image,
+    leader: BrokerId,
+    broker_epoch: i64,
+    request: &CommitTier,
+) -> Result<bool, CommitTierError> {
+    image.require_level(LEVEL_TIERED_STORAGE)?;
+    image.registered_broker(leader, broker_epoch)?;
+    let topic = image.topic_by_id(request.topic_id).ok_or(CommitTierError::UnknownTopicId)?;
+    let partition = topic.partition(request.index).ok_or(CommitTierError::UnknownPartition)?;
+    let (pointer, current) = (&request.pointer, partition.leader_epoch);
+    if pointer.epoch > current {
+        return Err(CommitTierError::NotController);
     }
+    if pointer.epoch < current {
+        return Err(CommitTierError::FencedLeaderEpoch { current });
+    }
+    if partition.leader != Some(leader) {
+        return Err(CommitTierError::InvalidRequest("only the leader can commit a manifest"));
+    }
+    let existing = topic.manifest_pointers.get(&request.index);
+    if existing == Some(pointer) {
+        return Ok(false);
+    }
+    let (current, start, end) =
+        existing.map_or((0, 0, 0), |existing| (existing.generation, existing.start, existing.end));
+    if pointer.generation > current.saturating_add(1) {
+        return Err(CommitTierError::NotController);
+    }
+    if pointer.generation <= current {
+        return Err(CommitTierError::InvalidUpdateVersion { current });
+    }
+    if existing.is_some_and(|existing| existing.manifest == pointer.manifest) {
+        return Err(CommitTierError::InvalidRequest("the manifest is already committed"));
+    }
+    if pointer.start < start || pointer.end < end || pointer.start > pointer.end {
+        return Err(CommitTierError::InvalidRequest(
+            "remote start and end offsets must not decrease, and start must not exceed end",
+        ));
+    }
+    if pointer.cleaned_offset < existing.map_or(0, |existing| existing.cleaned_offset)
+        || pointer.cleaned_offset > pointer.end
+    {
+        return Err(CommitTierError::InvalidRequest(
+            "the compacted offset must not decrease or exceed the remote end offset",
+        ));
+    }
+    Ok(true)
 }
 
 #[cfg(test)]

@@ -4,7 +4,10 @@
 use super::{CommitTier, CommitTierError as E};
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::invariants_test::{Cluster, registration};
-use crate::metadata::{FeatureUpdate, METADATA_VERSION, TopicRef, UpdateType};
+use crate::metadata::{
+    FeatureUpdate, METADATA_VERSION, TopicRef, UpdateType, commit_tier, complete_remote_deletion,
+    is_unknown_topic, update_features,
+};
 use crate::tier::{ManifestPointer, ObjectId};
 
 /// Creates two brokers, with broker 1 as the leader.
@@ -24,7 +27,7 @@ fn commit_request(cluster: &Cluster, generation: i32, (start, end): (i64, i64)) 
 }
 
 fn run(cluster: &mut Cluster, request: CommitTier) -> Result<(), E> {
-    cluster.run(|c| c.commit_tier(BrokerId(1), 1, request))
+    cluster.run(|c| commit_tier(c.image, BrokerId(1), 1, request))
 }
 
 fn current_pointer(cluster: &Cluster) -> Option<ManifestPointer> {
@@ -79,9 +82,9 @@ fn stale_or_invalid_commit_changes_nothing() {
     check(&|it| it.pointer.start = 4, offset_error());
     check(&|it| it.pointer.end = 19, offset_error());
     check(&|it| it.pointer.start = 31, offset_error());
-    let from_follower = cluster.run(|c| c.commit_tier(BrokerId(2), 2, valid));
+    let from_follower = cluster.run(|c| commit_tier(c.image, BrokerId(2), 2, valid));
     assert_eq!(from_follower, Err(E::InvalidRequest("only the leader can commit a manifest")));
-    cluster.run(|c| c.register_broker(registration(1, 2))).unwrap();
+    cluster.run(|c| c.brokers().register_broker(registration(1, 2))).unwrap();
     assert!(matches!(run(&mut cluster, valid), Err(E::UnknownBroker(_))));
     assert_eq!(current_pointer(&cluster), before);
 }
@@ -117,17 +120,18 @@ fn deleted_topic_has_a_pending_remote_deletion_until_it_completes() {
     cluster.create("other", 1, 1);
     let request = commit_request(&cluster, 1, (0, 10));
     run(&mut cluster, request).unwrap();
-    let is_unknown = |cluster: &mut Cluster| cluster.run(|c| c.is_unknown_topic(request.topic_id));
+    let is_unknown =
+        |cluster: &mut Cluster| cluster.run(|c| is_unknown_topic(c.image, request.topic_id));
     assert!(!is_unknown(&mut cluster));
     let names = ["t", "other"].map(|name| TopicRef::Name(name.to_owned()));
-    cluster.run(|c| c.delete_topics(names.to_vec(), 0));
+    cluster.run(|c| c.topic_deletion().delete_topics(names.to_vec(), 0));
     assert!(!is_unknown(&mut cluster));
     assert!(
         cluster.image.pending_remote_deletions().eq([request.topic_id]),
         "the other topic had no remote data"
     );
     for _ in 0..2 {
-        cluster.run(|c| c.complete_remote_deletion(request.topic_id));
+        cluster.run(|c| complete_remote_deletion(c.image, request.topic_id));
         assert_eq!(cluster.image.pending_remote_deletions().count(), 0);
     }
     assert!(is_unknown(&mut cluster));
@@ -138,7 +142,7 @@ fn level_cannot_be_lowered_while_a_topic_has_remote_data() {
     let mut cluster = cluster();
     let level = |cluster: &mut Cluster, level, update| {
         let update = FeatureUpdate { name: METADATA_VERSION.to_owned(), level, update };
-        let result = cluster.run(|c| c.update_features(&[update], false));
+        let result = cluster.run(|c| update_features(c.image, &[update], false));
         result.map_err(|error| error.to_string())
     };
     let request = commit_request(&cluster, 1, (0, 10));
@@ -154,7 +158,7 @@ fn level_cannot_be_lowered_while_a_topic_has_remote_data() {
             "{error}"
         );
     }
-    cluster.run(|c| c.delete_topics(vec![TopicRef::Name("t".to_owned())], 0));
+    cluster.run(|c| c.topic_deletion().delete_topics(vec![TopicRef::Name("t".to_owned())], 0));
     let error = level(&mut cluster, 2, UpdateType::SafeDowngrade).unwrap_err();
     assert!(error.contains("objects of the deleted topic"), "{error}");
     assert_eq!(level(&mut cluster, 2, UpdateType::UnsafeDowngrade), Ok(()));

@@ -17,9 +17,11 @@ use std::collections::BTreeSet;
 use crate::ids::{BrokerId, TopicPartition};
 
 use super::super::capacity::{Capacities, Room};
-use super::super::controller::{Controller, Decision};
+use super::super::decision::Decision;
 use super::super::image::{Partition, Topic};
 use super::super::record::Record;
+use super::ReplicationControl;
+use super::assignment::validate_assignment;
 use super::change::PartitionChangeBuilder;
 
 /// A reassignment request for one partition.
@@ -61,7 +63,7 @@ pub enum ReassignError {
 /// One result per partition, in request order.
 pub type ReassignReply = Vec<((String, i32), Result<(), ReassignError>)>;
 
-impl Controller<'_> {
+impl ReplicationControl<'_> {
     /// Starts or cancels reassignments.
     pub fn alter_reassignments(
         &self,
@@ -112,13 +114,13 @@ impl Controller<'_> {
         may_change_replication_factor: bool,
     ) -> Result<Option<Record>, ReassignError> {
         let partition = topic.partition(index).ok_or(ReassignError::UnknownPartition)?;
-        let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+        let change =
+            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic));
         let change = match replicas {
             None if !partition.is_reassigning() => return Err(ReassignError::NotInProgress),
             None => begin_reassignment(partition, &original_replicas(partition), change),
             Some(target) => {
-                let target = self
-                    .validate_assignment(&target, target.len())
+                let target = validate_assignment(self.image, &target, target.len())
                     .map_err(ReassignError::InvalidAssignment)?;
                 let current = original_replicas(partition).len();
                 if target.len() != current && !may_change_replication_factor {

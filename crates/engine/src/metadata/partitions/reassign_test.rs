@@ -10,7 +10,7 @@ use crate::metadata::invariants_test::Cluster;
 fn run(cluster: &mut Cluster, replicas: Option<&[i32]>) -> Result<(), E> {
     let replicas = replicas.map(<[i32]>::to_vec);
     let request = Reassignment { topic: "t".to_owned(), index: 0, replicas };
-    cluster.run(|c| c.alter_reassignments(vec![request], true)).remove(0).1
+    cluster.run(|c| c.replication().alter_reassignments(vec![request], true)).remove(0).1
 }
 
 /// Reassigns the partition to `target`, and checks its state before and after all replicas catch
@@ -95,7 +95,7 @@ fn invalid_reassignments_are_rejected() {
         request("t", 0, &[1]),
         request("t", 0, &[3, 1]),
     ];
-    let reply = cluster.run(|c| c.alter_reassignments(requests, false));
+    let reply = cluster.run(|c| c.replication().alter_reassignments(requests, false));
     let results: Vec<Result<(), E>> = reply.into_iter().map(|(_, result)| result).collect();
     let factor_error = E::ReplicationFactor { current: 2, found: 1 };
     let expected =

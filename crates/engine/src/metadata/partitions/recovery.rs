@@ -11,14 +11,17 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::super::controller::{Controller, Decision};
+use super::super::decision::Decision;
 use super::super::features::{LEVEL_UNCLEAN_RECOVERY, METADATA_VERSION, supports_level};
-use super::super::image::{Partition, Topic};
+use super::super::image::{Image, Partition, Topic};
 use super::super::record::Record;
+use super::super::topic_settings::TopicSettings;
+use super::ReplicationControl;
 use super::change::{PartitionChangeBuilder, is_live};
-use super::elections::{ElectLeaderError, ElectionType};
+use super::elections::{ElectLeaderError, ElectionType, all_partitions};
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use crate::log::Epochs;
+use config::Settings;
 
 /// The offset range and leader epochs of one replica's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -97,7 +100,25 @@ impl fmt::Display for RecoveryOutcome {
 pub type UncleanElectionReply =
     Vec<((String, i32), Result<Option<RecoveryOutcome>, ElectLeaderError>)>;
 
-impl Controller<'_> {
+/// Elects leaders by comparing the replicas' logs.
+///
+/// Invariant: it never replaces a leader, and elects only a live replica.
+#[derive(Clone, Copy, Debug)]
+pub struct UncleanRecovery<'a> {
+    image: &'a Image,
+    topic_settings: TopicSettings<'a>,
+    replication: ReplicationControl<'a>,
+}
+
+impl<'a> UncleanRecovery<'a> {
+    pub(in crate::metadata) fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self {
+            image,
+            topic_settings: TopicSettings::new(image, settings),
+            replication: ReplicationControl::new(image, settings),
+        }
+    }
+
     /// Returns the replicas to query for their logs: if the partition has no leader, the live ones
     /// that support the request.
     pub fn replicas_to_compare(&self, partition: &Partition) -> Vec<BrokerId> {
@@ -130,7 +151,7 @@ impl Controller<'_> {
             // second log guards against a damaged disk, and writes need that many replicas anyway.
             let has_enough_reports = self.has_complete_replica(topic, partition, has_log)
                 && current.values().flatten().count()
-                    >= partition.effective_min_isr(self.min_isr(topic));
+                    >= partition.effective_min_isr(self.topic_settings.min_isr(topic));
             let is_awaited =
                 |id: &BrokerId| !current.contains_key(id) && is_expected((topic_id, index), *id);
             if self.has_required_log(topic, partition, has_log)
@@ -153,7 +174,7 @@ impl Controller<'_> {
         validate_only: bool,
     ) -> Decision<UncleanElectionReply> {
         let is_all = partitions.is_none();
-        let mut requested = partitions.unwrap_or_else(|| self.all_partitions());
+        let mut requested = partitions.unwrap_or_else(|| all_partitions(self.image));
         requested.sort();
         requested.dedup();
         let mut decision = Decision::reply_only(Vec::new());
@@ -181,7 +202,10 @@ impl Controller<'_> {
         let partition = topic.partition(index).ok_or(ElectLeaderError::UnknownPartition)?;
         let mut live = partition.replicas.iter().copied().filter(|id| is_live(self.image, *id));
         if partition.leader.is_some() || !live.clone().all(|id| self.supports_log_reports(id)) {
-            return Ok((self.elect_leader(ElectionType::Unclean, topic, partition)?, None));
+            return Ok((
+                self.replication.elect_leader(ElectionType::Unclean, topic, partition)?,
+                None,
+            ));
         }
         let current = self.current_reports(partition, reports);
         if let Some(id) = live.find(|id| !current.contains_key(id)) {
@@ -199,6 +223,7 @@ impl Controller<'_> {
         logs: &ReportedLogs<'_>,
     ) -> Option<(Partition, RecoveryOutcome)> {
         let partition = topic.partition(index)?;
+        assert!(partition.leader.is_none(), "a recovery replaces no leader");
         let (leader, log) = best_log(partition, logs)?;
         let has_complete_replica = self.has_complete_replica(topic, partition, |id| {
             logs.get(&id).is_some_and(Option::is_some)
@@ -209,7 +234,8 @@ impl Controller<'_> {
         // A leader whose local log is behind remote storage continues at the remote end offset.
         let end = topic.manifest_pointers.get(&index).map_or(end, |pointer| pointer.end.max(end));
         let truncated_at = (!has_complete_replica).then_some(end);
-        let change = PartitionChangeBuilder::new(self.image, partition, self.min_isr(topic));
+        let change =
+            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic));
         let next = change.elect_recovered(leader, truncated_at).build()?;
         let end_of = |id: &BrokerId| (*id, logs.get(id).copied().flatten().map(|log| log.end));
         let end_offsets = partition.replicas.iter().map(end_of).collect();
@@ -225,7 +251,7 @@ impl Controller<'_> {
     ) -> bool {
         !partition.isr.is_empty()
             && partition.last_known_elr.iter().any(|id| is_available(*id))
-            && self.is_fsync(topic, partition)
+            && self.topic_settings.is_fsync(topic, partition)
     }
 
     /// Whether the replica that an automatic election needs is available. With an empty ISR, that
@@ -259,38 +285,36 @@ impl Controller<'_> {
             report.leader_epoch == partition.leader_epoch
                 && partition.replicas.contains(&report.broker)
                 && self
+                    .image
                     .registered_broker(report.broker, report.broker_epoch)
                     .is_ok_and(|it| !it.fenced)
         };
         reports.iter().filter(is_current).map(|it| (it.broker, it.log.as_ref())).collect()
     }
+}
 
-    /// Lists the recovery state that a downgrade would lose: a description for each partition, and
-    /// the record that discards it.
-    pub(in crate::metadata) fn recovery_state_removals(&self) -> Vec<(String, Record)> {
-        let mut state = Vec::new();
-        for topic in self.image.topics() {
-            for (index, current) in
-                (0..).zip(&topic.partitions).filter(|(_, current)| current.has_recovery_state())
-            {
-                let partition = Partition {
-                    partition_epoch: current.partition_epoch + 1,
-                    last_known_elr: Vec::new(),
-                    truncations: Vec::new(),
-                    ..current.clone()
-                };
-                let description = format!(
-                    "{}-{index} has state from an unclean shutdown, an unclean election or a restore",
-                    topic.name
-                );
-                state.push((
-                    description,
-                    Record::Partition { topic_id: topic.id, index, partition },
-                ));
-            }
+/// Lists the recovery state that a downgrade would lose: a description for each partition, and
+/// the record that discards it.
+pub(in crate::metadata) fn recovery_state_removals(image: &Image) -> Vec<(String, Record)> {
+    let mut state = Vec::new();
+    for topic in image.topics() {
+        for (index, current) in
+            (0..).zip(&topic.partitions).filter(|(_, current)| current.has_recovery_state())
+        {
+            let partition = Partition {
+                partition_epoch: current.partition_epoch + 1,
+                last_known_elr: Vec::new(),
+                truncations: Vec::new(),
+                ..current.clone()
+            };
+            let description = format!(
+                "{}-{index} has state from an unclean shutdown, an unclean election or a restore",
+                topic.name
+            );
+            state.push((description, Record::Partition { topic_id: topic.id, index, partition }));
         }
-        state
     }
+    state
 }
 
 /// The reported log of each replica of one partition, or `None` if that log cannot be opened.

@@ -9,7 +9,7 @@ use crate::log::Epochs;
 use crate::metadata::invariants_test::{Cluster, parse_partition, registration};
 use crate::metadata::{
     FeatureUpdate, Image, METADATA_VERSION, Partition, PartitionChangeCounts, Registration,
-    UpdateType,
+    UpdateType, update_features,
 };
 
 /// Builds a log summary from `(leader epoch, start offset)` entries and a log end offset.
@@ -39,14 +39,14 @@ fn elect(
     cluster: &mut Cluster,
     reports: &LogReports,
 ) -> Result<Option<RecoveryOutcome>, ElectLeaderError> {
-    cluster.run(|c| c.elect_unclean(None, reports, false)).remove(0).1
+    cluster.run(|c| c.unclean_recovery().elect_unclean(None, reports, false)).remove(0).1
 }
 
 /// Runs the automatic election, and returns the number of unclean elections counted.
 fn recover(cluster: &mut Cluster, logs: &[(i32, LogSummary)], is_expected: bool) -> u64 {
     let (reports, mut changes) = (reports(cluster, logs), PartitionChangeCounts::default());
     cluster.run(|c| {
-        let decision = c.recover(&reports, |_, _| is_expected);
+        let decision = c.unclean_recovery().recover(&reports, |_, _| is_expected);
         changes.count(&decision.records, c.image);
         decision
     });
@@ -61,13 +61,13 @@ fn after_power_loss(durability: &str, restarted: &[i32]) -> Cluster {
     cluster.settings = config::Settings::resolve(settings.into()).unwrap();
     cluster.set_partition("1/1,2,3/1,2,3");
     for id in restarted {
-        cluster.run(|c| c.register_broker(registration(*id, 2))).unwrap();
+        cluster.run(|c| c.brokers().register_broker(registration(*id, 2))).unwrap();
     }
     for id in 1..=3 {
         if restarted.contains(&id) {
             cluster.heartbeat(id);
         } else {
-            cluster.run(|c| c.fence_broker(BrokerId(id), id.into(), true)).unwrap();
+            cluster.run(|c| c.brokers().fence_broker(BrokerId(id), id.into(), true)).unwrap();
         }
     }
     assert_eq!(state(&cluster).leader, None);
@@ -87,7 +87,8 @@ fn a_requested_election_takes_the_latest_epoch_and_then_the_longest_log() {
         let mut cluster = Cluster::with_brokers(3);
         cluster.set_partition("-/1,2,3/3");
         let reports = reports(&cluster, &[(1, first), (2, second)]);
-        let preview = cluster.run(|c| c.elect_unclean(None, &reports, true)).remove(0).1;
+        let preview =
+            cluster.run(|c| c.unclean_recovery().elect_unclean(None, &reports, true)).remove(0).1;
         assert_eq!(cluster.partition_state(), "-/1,2,3/3");
         assert_eq!(elect(&mut cluster, &reports), preview);
         assert_eq!(cluster.partition_state(), format!("{leader}/1,2,3/{leader}"));
@@ -114,7 +115,7 @@ fn election_uses_replica_order_if_a_broker_cannot_report_its_log() {
     let mut cluster = Cluster::with_brokers(3).without_recovery();
     let mut old = registration(2, 2);
     old.features[0].max = 4;
-    cluster.run(|c| c.register_broker(old)).unwrap();
+    cluster.run(|c| c.brokers().register_broker(old)).unwrap();
     cluster.heartbeat(2);
     cluster.set_partition("-/1,2,3/3");
     assert_eq!(elect(&mut cluster, &LogReports::new()), Ok(None));
@@ -162,7 +163,7 @@ fn a_single_replica_with_a_new_disk_records_that_offsets_are_reused() {
     let mut cluster = Cluster::with_brokers(1);
     cluster.set_partition("1/1/1");
     let new_disk = Registration { directory: wire::Uuid([99; 16]), ..registration(1, 2) };
-    cluster.run(|c| c.register_broker(new_disk)).unwrap();
+    cluster.run(|c| c.brokers().register_broker(new_disk)).unwrap();
     cluster.heartbeat(1);
     assert_eq!(recover(&mut cluster, &[(1, log(&[], 0))], true), 1);
     assert_eq!(cluster.partition_state(), "1/1/1");
@@ -173,7 +174,7 @@ fn a_single_replica_with_a_new_disk_records_that_offsets_are_reused() {
 fn a_lost_disk_of_the_last_isr_member_needs_an_administrator() {
     let mut cluster = after_power_loss("replicated", &[1, 2]);
     let new_disk = Registration { directory: wire::Uuid([99; 16]), ..registration(3, 2) };
-    cluster.run(|c| c.register_broker(new_disk)).unwrap();
+    cluster.run(|c| c.brokers().register_broker(new_disk)).unwrap();
     cluster.heartbeat(3);
     let logs = [(1, log(&[(0, 0)], 5)), (2, log(&[(0, 0)], 5)), (3, log(&[], 0))];
     recover(&mut cluster, &logs, false);
@@ -203,7 +204,7 @@ fn only_an_unsafe_downgrade_discards_recovery_state() {
     let mut cluster = after_power_loss("replicated", &[1, 2]);
     let mut lower = |update| {
         let update = FeatureUpdate { name: METADATA_VERSION.to_owned(), level: 4, update };
-        cluster.run(|c| c.update_features(&[update], false))
+        cluster.run(|c| update_features(c.image, &[update], false))
     };
     assert!(lower(UpdateType::SafeDowngrade).is_err());
     lower(UpdateType::UnsafeDowngrade).unwrap();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{AlterPartition, ElectionType};
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, parse_partition};
+use crate::metadata::topic_settings::TopicSettings;
 use crate::metadata::{Controller, Heartbeat, HeartbeatReply, Record, Resource};
 
 const PARTITIONS_PER_TOPIC: i32 = 10;
@@ -56,22 +57,22 @@ fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
     });
     let request: Vec<AlterPartition> = request.collect();
     let alter = || {
-        let decision = controller.alter_partitions(BrokerId(2), 2, request.clone());
+        let decision = controller.replication().alter_partitions(BrokerId(2), 2, request.clone());
         assert_eq!(decision.records.len(), count);
     };
     let elect = || {
-        let decision = controller.elect_leaders(ElectionType::Preferred, None);
+        let decision = controller.replication().elect_leaders(ElectionType::Preferred, None);
         assert_eq!(decision.records.len(), count);
     };
     let fence = || {
-        let decision = controller.fence_broker(BrokerId(1), 1, true);
+        let decision = controller.brokers().fence_broker(BrokerId(1), 1, true);
         assert_eq!(decision.records.len(), 1 + count);
     };
     let stop = || {
         let (id, epoch, want_fence) = (BrokerId(3), 3, false);
         let request = Heartbeat { id, epoch, want_fence, want_shut_down: true, is_caught_up: true };
         let reply = HeartbeatReply { is_fenced: false, should_shut_down: true };
-        assert_eq!(controller.heartbeat(request).reply, Ok(reply));
+        assert_eq!(controller.brokers().heartbeat(request).reply, Ok(reply));
     };
     [
         ("ISR change", fastest(alter)),
@@ -96,10 +97,10 @@ fn benchmark_decisions_scale_linearly() {
 #[ignore = "a benchmark; `cargo xtask timings` runs it"]
 fn benchmark_min_isr_is_faster_than_reading_all_settings() {
     let cluster = cluster(1000);
-    let controller = Controller::new(&cluster.image, &cluster.settings);
+    let topic_settings = TopicSettings::new(&cluster.image, &cluster.settings);
     let min_isr_only = fastest(|| {
         for topic in cluster.image.topics() {
-            black_box(controller.min_isr(topic));
+            black_box(topic_settings.min_isr(topic));
         }
     });
     let all_settings = fastest(|| {

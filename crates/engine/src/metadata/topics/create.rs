@@ -3,21 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::{ConfigDescription, ConfigError, Properties};
+use config::{ConfigDescription, ConfigError, Properties, Settings};
 
 use crate::ids::{BrokerId, TopicId};
 use crate::metadata::capacity::Disks;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::features::LevelTooLow;
-use crate::metadata::image::NameHistory;
+use crate::metadata::image::{Image, NameHistory};
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::{TopicNameError, check_topic_name, metric_name};
-use crate::metadata::placement::{assign_replicas, lead_in_rack, lead_with_room};
+use crate::metadata::ownership::check_protection_level;
+use crate::metadata::partitions::{candidates_for, new_partitions, validate_assignment};
+use crate::metadata::placement::{assign_replicas, lead_in_rack, lead_with_room, placement_start};
 use crate::metadata::record::{Record, Resource};
 
 use super::{
-    MAX_PARTITIONS_PER_REQUEST, PartitionBudget, TooManyPartitions, count_occurrences,
-    placement_start,
+    MAX_PARTITIONS_PER_REQUEST, PartitionBudget, TooManyPartitions, TopicCreation,
+    count_occurrences,
 };
 
 /// A topic to create.
@@ -126,9 +128,9 @@ struct RequestState {
 }
 
 impl RequestState {
-    fn new(controller: &Controller<'_>, disks: &Disks) -> Self {
+    fn new(image: &Image, settings: &Settings, disks: &Disks) -> Self {
         Self {
-            budget: PartitionBudget::new(controller),
+            budget: PartitionBudget::new(image, settings),
             metric_names: BTreeMap::new(),
             lowercase: disks.ignores_case.then(BTreeMap::new),
             ids: BTreeSet::new(),
@@ -136,7 +138,7 @@ impl RequestState {
     }
 }
 
-impl Controller<'_> {
+impl TopicCreation<'_> {
     /// Decides all topics of one CreateTopics request together. Returns one result per name, in
     /// request order, and a name that is listed twice appears once. With `validate_only`, returns
     /// the same reply without records.
@@ -157,7 +159,7 @@ impl Controller<'_> {
         disks: &Disks,
     ) -> Decision<Vec<(String, Result<CreatedTopic, CreateTopicError>)>> {
         let mut occurrences = count_occurrences(topics.iter().map(|topic| topic.name.clone()));
-        let mut state = RequestState::new(self, disks);
+        let mut state = RequestState::new(self.image, self.settings, disks);
         let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
         for topic in topics {
             let result = match occurrences.remove(&topic.name) {
@@ -181,7 +183,7 @@ impl Controller<'_> {
         disks: &Disks,
         state: &mut RequestState,
     ) -> Result<(Vec<Record>, CreatedTopic), CreateTopicError> {
-        if self.awaits_restore() {
+        if self.incarnations.awaits_restore() {
             let reason =
                 "the cluster is waiting to restore its topics from the bucket; try again soon";
             return Err(CreateTopicError::InvalidRequest(reason));
@@ -193,11 +195,12 @@ impl Controller<'_> {
         self.check_new_name(&topic.name, state)?;
         let overrides = overrides(&topic.configs)?;
         self.settings.validate_topic(&overrides)?;
-        self.check_protection_level(&overrides)?;
+        check_protection_level(self.image, &overrides)?;
         let id = self.unused_id(topic.random_bits, state);
         let replicas = self.new_replicas(topic, id, disks)?;
         state.budget.reserve(replicas.len())?;
-        state.ids.insert(id);
+        let is_unused = state.ids.insert(id) && self.image.topic_by_id(id).is_none();
+        assert!(is_unused && self.image.topic(&topic.name).is_none(), "the name and ID are new");
         if let Some(names) = &mut state.lowercase {
             names.insert(topic.name.to_ascii_lowercase(), topic.name.clone());
         }
@@ -232,7 +235,7 @@ impl Controller<'_> {
             key: key.as_str().into(),
             value: Some(value.as_str().into()),
         }));
-        records.extend(self.new_partitions(id, 0, replicas));
+        records.extend(new_partitions(self.image, id, 0, replicas));
         Ok((records, created))
     }
 
@@ -242,7 +245,7 @@ impl Controller<'_> {
         name: &str,
         disks: &Disks,
     ) -> Result<(), CreateTopicError> {
-        self.check_new_name(name, &RequestState::new(self, disks))
+        self.check_new_name(name, &RequestState::new(self.image, self.settings, disks))
     }
 
     fn check_new_name(&self, name: &str, state: &RequestState) -> Result<(), CreateTopicError> {
@@ -322,7 +325,7 @@ impl Controller<'_> {
             .filter(|partitions| *partitions > 0)
             .ok_or(CreateTopicError::InvalidPartitions { found: partitions })?;
         let replicas = usize::try_from(replication_factor).unwrap_or(0);
-        let candidates = self.candidates_for(replicas, disks);
+        let candidates = candidates_for(self.image, replicas, disks);
         if !(1..=candidates.len()).contains(&replicas) {
             let (found, brokers) = (replication_factor, candidates.len());
             return Err(CreateTopicError::ReplicationFactor { found, brokers });
@@ -366,7 +369,7 @@ impl Controller<'_> {
         }
         let replicas = topic.assignments[0].brokers.len();
         let assigned =
-            assignments.values().map(|brokers| self.validate_assignment(brokers, replicas));
+            assignments.values().map(|brokers| validate_assignment(self.image, brokers, replicas));
         assigned.collect::<Result<_, _>>().map_err(CreateTopicError::InvalidAssignment)
     }
 }

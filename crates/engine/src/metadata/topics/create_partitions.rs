@@ -2,12 +2,13 @@
 
 use crate::metadata::balance::leader_rack;
 use crate::metadata::capacity::Disks;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::internal::is_internal;
-use crate::metadata::placement::{assign_replicas, lead_in_rack, lead_with_room};
+use crate::metadata::partitions::{candidates_for, new_partitions, validate_assignment};
+use crate::metadata::placement::{assign_replicas, lead_in_rack, lead_with_room, placement_start};
 use crate::metadata::record::Record;
 
-use super::{PartitionBudget, TooManyPartitions, count_occurrences, placement_start};
+use super::{PartitionBudget, TooManyPartitions, TopicCreation, count_occurrences};
 
 /// A request to add partitions to a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +67,7 @@ pub enum CreatePartitionsError {
     TooManyPartitions(#[from] TooManyPartitions),
 }
 
-impl Controller<'_> {
+impl TopicCreation<'_> {
     /// Adds partitions. Returns one result per topic, in request order, and a topic that is listed
     /// twice appears once.
     pub fn create_partitions(
@@ -95,7 +96,7 @@ impl Controller<'_> {
         disks: &Disks,
     ) -> Decision<Vec<(String, Result<(), CreatePartitionsError>)>> {
         let mut occurrences = count_occurrences(topics.iter().map(|topic| topic.topic.clone()));
-        let mut budget = PartitionBudget::new(self);
+        let mut budget = PartitionBudget::new(self.image, self.settings);
         let mut decision = Decision::reply_only(Vec::with_capacity(occurrences.len()));
         for topic in topics {
             let result = match occurrences.remove(&topic.topic) {
@@ -134,7 +135,7 @@ impl Controller<'_> {
             .filter(|added| *added > 0)
             .ok_or(CreatePartitionsError::NotIncreased { current, found: request.count })?;
         let replicas = topic.replication_factor();
-        let candidates = self.candidates_for(replicas, disks);
+        let candidates = candidates_for(self.image, replicas, disks);
         let new_replicas = match &request.assignments {
             Some(assignments) if assignments.len() != added => {
                 let found = assignments.len();
@@ -144,8 +145,9 @@ impl Controller<'_> {
             }
             Some(assignments) => {
                 budget.reserve(added)?;
-                let assigned =
-                    assignments.iter().map(|brokers| self.validate_assignment(brokers, replicas));
+                let assigned = assignments
+                    .iter()
+                    .map(|brokers| validate_assignment(self.image, brokers, replicas));
                 let assigned: Result<Vec<_>, _> = assigned.collect();
                 assigned.map_err(CreatePartitionsError::InvalidAssignment)?
             }
@@ -164,6 +166,7 @@ impl Controller<'_> {
                 assignment
             }
         };
-        Ok(self.new_partitions(topic.id, current, new_replicas))
+        assert_eq!(new_replicas.len(), added, "the added partitions were counted");
+        Ok(new_partitions(self.image, topic.id, current, new_replicas))
     }
 }

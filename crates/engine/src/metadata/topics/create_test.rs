@@ -20,7 +20,7 @@ fn format_assignment(cluster: &Cluster, topic: &str) -> String {
 }
 
 fn create(cluster: &mut Cluster, topics: Vec<NewTopic>) -> Vec<String> {
-    let reply = cluster.run(|controller| controller.create_topics(topics, false));
+    let reply = cluster.run(|controller| controller.topic_creation().create_topics(topics, false));
     let line = |(name, result): (String, Result<_, _>)| match result {
         Ok(created) => {
             let created: crate::metadata::CreatedTopic = created;
@@ -123,7 +123,7 @@ fn each_invalid_topic_gets_its_own_error() {
 #[test]
 fn explicit_assignments_are_applied_or_rejected() {
     let mut cluster = Cluster::with_brokers(3);
-    cluster.run(|controller| controller.register_broker(registration(9, 9))).unwrap();
+    cluster.run(|controller| controller.brokers().register_broker(registration(9, 9))).unwrap();
     let topics = vec![
         with_assignment("good", &[(1, &[3, 1]), (0, &[2, 3])]),
         with_assignment("half-fenced", &[(0, &[9, 1])]),
@@ -183,7 +183,7 @@ fn partitions_are_limited_per_request_and_per_cluster() {
 fn validate_only_changes_nothing() {
     let mut cluster = Cluster::with_brokers(1);
     let topics = vec![new_topic("a", 3, 1)];
-    let reply = cluster.run(|controller| controller.create_topics(topics, true));
+    let reply = cluster.run(|controller| controller.topic_creation().create_topics(topics, true));
     let created = reply[0].1.as_ref().unwrap();
     assert_eq!(created.partitions, 3);
     assert!(created.configs.iter().any(|item| item.key == "retention.ms"));
@@ -197,7 +197,8 @@ fn topic_ids_differ_even_with_the_same_random_bits() {
         let with_same_bits = |name: String| NewTopic { random_bits, ..new_topic(&name, 1, 1) };
         let topics =
             (0..10).map(|index| with_same_bits(format!("t{index}-{}", random_bits[0]))).collect();
-        let reply = cluster.run(|controller| controller.create_topics(topics, false));
+        let reply =
+            cluster.run(|controller| controller.topic_creation().create_topics(topics, false));
         for (_, created) in reply {
             assert!(!created.unwrap().id.to_string().starts_with('-'));
         }
@@ -233,7 +234,8 @@ fn partitions_cannot_be_added_to_an_internal_topic() {
     cluster.create(CONSUMER_OFFSETS, 2, 1);
     let topic = CONSUMER_OFFSETS.to_owned();
     let request = NewPartitions { topic, count: 3, assignments: None };
-    let reply = cluster.run(|controller| controller.create_partitions(vec![request], false));
+    let reply = cluster
+        .run(|controller| controller.topic_creation().create_partitions(vec![request], false));
     assert_eq!(reply[0].1, Err(CreatePartitionsError::Internal));
     assert_eq!(cluster.image.topic(CONSUMER_OFFSETS).unwrap().partitions.len(), 2);
 }
@@ -252,7 +254,8 @@ fn partition_count_can_only_increase() {
             .map(|assignments| assignments.iter().map(|item| item.to_vec()).collect()),
     };
     let mut check = |request: Vec<NewPartitions>, expected: Expect| {
-        let reply = cluster.run(|controller| controller.create_partitions(request, false));
+        let reply =
+            cluster.run(|controller| controller.topic_creation().create_partitions(request, false));
         let lines = reply.into_iter().map(|(name, result)| match result {
             Ok(()) => format!("{name}: ok"),
             Err(error) => format!("{name}: {error}"),
@@ -306,15 +309,18 @@ fn partition_count_can_only_increase() {
     assert_eq!(cluster.image.topic("t").unwrap().partitions[..2], before);
     assert_eq!(cluster.image.topic("t").unwrap().partitions.len(), 4);
 
-    let fence =
-        |epoch| move |c: crate::metadata::Controller<'_>| c.fence_broker(BrokerId(2), epoch, true);
+    let fence = |epoch| {
+        move |c: crate::metadata::Controller<'_>| c.brokers().fence_broker(BrokerId(2), epoch, true)
+    };
     cluster.run(fence(broker.epoch)).unwrap();
-    let reply = cluster
-        .run(|controller| controller.create_partitions(vec![request("wide", 2, None)], false));
+    let reply = cluster.run(|controller| {
+        controller.topic_creation().create_partitions(vec![request("wide", 2, None)], false)
+    });
     assert_eq!(reply[0].1, Ok(()), "a fenced broker still gets replicas");
-    cluster.run(|c| c.cordon_broker(BrokerId(2), broker.epoch, true)).unwrap();
-    let reply = cluster
-        .run(|controller| controller.create_partitions(vec![request("wide", 3, None)], false));
+    cluster.run(|c| c.brokers().cordon_broker(BrokerId(2), broker.epoch, true)).unwrap();
+    let reply = cluster.run(|controller| {
+        controller.topic_creation().create_partitions(vec![request("wide", 3, None)], false)
+    });
     assert_eq!(
         reply[0].1.as_ref().unwrap_err().to_string(),
         "cannot reach replication factor 2: 1 broker(s) can accept new replicas"
@@ -328,7 +334,7 @@ fn topic_gets_all_its_replicas_while_a_broker_is_offline() {
     let mut cluster = Cluster::with_brokers(3);
     cluster.begin_shutdown(3);
     cluster.create("stopping", 3, 3);
-    cluster.run(|c| c.fence_broker(BrokerId(3), 3, true)).unwrap();
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(3), 3, true)).unwrap();
     cluster.create("away", 3, 3);
     for topic in ["stopping", "away"] {
         for partition in &cluster.image.topic(topic).unwrap().partitions {
@@ -344,7 +350,7 @@ fn topic_gets_all_its_replicas_while_a_broker_is_offline() {
         "active brokers are preferred"
     );
     for id in 1..=2 {
-        cluster.run(|c| c.fence_broker(BrokerId(id), i64::from(id), true)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(id), i64::from(id), true)).unwrap();
     }
     let results = create(&mut cluster, vec![new_topic("nobody-leads", 1, 3)]);
     assert!(results[0].contains("0 broker(s) can accept"), "{results:?}");
@@ -355,7 +361,8 @@ fn reassignment_does_not_raise_the_replica_count_of_new_partitions() {
     let mut cluster = Cluster::with_brokers(3);
     cluster.set_partition("1/3,2,1/1,2//3/1");
     let request = NewPartitions { topic: "t".to_owned(), count: 2, assignments: None };
-    let reply = cluster.run(|controller| controller.create_partitions(vec![request], false));
+    let reply = cluster
+        .run(|controller| controller.topic_creation().create_partitions(vec![request], false));
     assert!(reply[0].1.is_ok(), "{reply:?}");
     assert_eq!(cluster.image.partition("t", 1).unwrap().replicas.len(), 2);
 }
@@ -370,7 +377,7 @@ fn deleting_a_topic_removes_its_partitions_and_settings() {
     let b = cluster.image.topic("b").unwrap().id;
     let name = |name: &str| TopicRef::Name(name.to_owned());
     let mut delete = |topics: Vec<TopicRef>| {
-        let reply = cluster.run(|controller| controller.delete_topics(topics, 0));
+        let reply = cluster.run(|controller| controller.topic_deletion().delete_topics(topics, 0));
         let line = |item: crate::metadata::DeletedTopic| {
             let name = item.name.unwrap_or_else(|| "?".into());
             let result = item.result.map_or_else(|error| error.to_string(), |()| "ok".to_owned());
@@ -393,7 +400,8 @@ fn deleting_a_topic_removes_its_partitions_and_settings() {
     assert!(cluster.image.topic_by_id(id).is_none());
 
     let mut cluster = cluster.with_setting("delete.topic.enable", "false");
-    let reply = cluster.run(|controller| controller.delete_topics(vec![name("b")], 0));
+    let reply =
+        cluster.run(|controller| controller.topic_deletion().delete_topics(vec![name("b")], 0));
     assert!(reply[0].result.is_err());
     assert_eq!(cluster.image.topic_count(), 1);
 }
@@ -404,7 +412,7 @@ fn recreated_topic_has_a_new_id() {
     cluster.create("a", 2, 1);
     let before = cluster.image.clone();
     let old = before.topic("a").unwrap().id;
-    cluster.run(|controller| controller.delete_topics(vec![TopicRef::Id(old)], 0));
+    cluster.run(|controller| controller.topic_deletion().delete_topics(vec![TopicRef::Id(old)], 0));
     let topic = NewTopic { random_bits: [99, 98], ..new_topic("a", 1, 1) };
     create(&mut cluster, vec![topic]);
     let new = cluster.image.topic("a").unwrap().id;

@@ -6,14 +6,14 @@ use wire::acl::{Acl, Operation, Permission, ResourceType};
 use wire::ownership::{Change, Object, ObjectKind};
 
 use crate::ids::{LeaderEpoch, TopicId};
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::{Deletion, FormerName, NameHistory, Partition, Topic, hidden_name};
 use crate::metadata::internal::is_internal;
 use crate::metadata::ownership::Refusal;
 use crate::metadata::record::Record;
 
-use super::{TopicRef, count_occurrences};
+use super::{TopicDeletion, TopicRef, count_occurrences};
 
 /// How many former names a topic keeps. They matter until its transactions have ended and its offsets have followed.
 const FORMER_NAMES_MAX: usize = 16;
@@ -55,7 +55,7 @@ pub enum DeleteTopicError {
     CannotKeep(#[from] LevelTooLow),
 }
 
-impl Controller<'_> {
+impl TopicDeletion<'_> {
     /// Deletes topics with their partitions and settings. Returns one result per requested topic,
     /// in request order.
     pub fn delete_topics(&self, topics: Vec<TopicRef>, now_ms: i64) -> Decision<Vec<DeletedTopic>> {
@@ -106,7 +106,7 @@ impl Controller<'_> {
         if retention_ms == 0 || is_internal(&topic.name) || self.image.is_read_only_copy() {
             return Ok(erase_records(topic).into_iter().chain(release).collect());
         }
-        self.require_level(LEVEL_PROTECTION)?;
+        self.image.require_level(LEVEL_PROTECTION)?;
         let deletion = Deletion {
             deleted_at_ms: now_ms,
             retention_ms,
@@ -150,6 +150,13 @@ impl Controller<'_> {
         }
         // Without any ACL, `allow.everyone.if.no.acl.found` would apply.
         vec![Arc::new(Acl { permission: Permission::Deny, ..first })]
+    }
+
+    fn find_topic(&self, topic: &TopicRef) -> Option<&Arc<Topic>> {
+        match topic {
+            TopicRef::Name(name) => self.image.topic(name),
+            TopicRef::Id(id) => self.image.visible_topic_by_id(*id),
+        }
     }
 }
 

@@ -10,17 +10,15 @@ mod undelete;
 #[cfg(test)]
 mod undelete_test;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use crate::ids::{BrokerId, LeaderEpoch, TopicId};
+use crate::ids::TopicId;
 
-use super::capacity::Disks;
-use super::controller::Controller;
-use super::image::{Broker, Drain, Partition, Topic};
-use super::partitions::{accepts_leadership, is_active};
-use super::placement::{Candidate, without_full};
-use super::record::Record;
+use super::image::Image;
+use super::incarnation::IncarnationControl;
+use super::topic_settings::TopicSettings;
+use config::Settings;
+use wire::ownership::Actor;
 
 pub use create::{Assignment, CreateTopicError, CreatedTopic, NewTopic};
 pub use create_partitions::{CreatePartitionsError, NewPartitions};
@@ -62,12 +60,12 @@ struct PartitionBudget {
 }
 
 impl PartitionBudget {
-    fn new(controller: &Controller<'_>) -> Self {
-        let limit = controller.settings.broker.max_partitions;
+    fn new(image: &Image, settings: &Settings) -> Self {
+        let limit = settings.broker.max_partitions;
         Self {
             in_request: 0,
-            has_deleted_topics: controller.image.hidden_topics().next().is_some(),
-            in_cluster: controller.image.partition_count(),
+            has_deleted_topics: image.hidden_topics().next().is_some(),
+            in_cluster: image.partition_count(),
             cluster_limit: usize::try_from(limit).expect("the setting is at least 1"),
         }
     }
@@ -99,104 +97,44 @@ impl PartitionBudget {
     }
 }
 
-impl Controller<'_> {
-    /// Validates a client's replica assignment for one partition.
-    pub(super) fn validate_assignment(
-        &self,
-        brokers: &[i32],
-        replicas: usize,
-    ) -> Result<Vec<BrokerId>, String> {
-        let ids: Vec<BrokerId> = brokers.iter().copied().map(BrokerId).collect();
-        let distinct: BTreeSet<BrokerId> = ids.iter().copied().collect();
-        if ids.is_empty() || ids.len() != replicas {
-            return Err(
-                "every partition must have the same number of replicas, at least 1".to_owned()
-            );
-        }
-        if distinct.len() != ids.len() {
-            return Err(format!("duplicate broker in the replica assignment: {brokers:?}"));
-        }
-        if let Some(unknown) = ids.iter().find(|id| self.image.broker(**id).is_none()) {
-            return Err(format!("broker {unknown} is not registered"));
-        }
-        let is_controller = |id: &&BrokerId| {
-            self.image.broker(**id).is_some_and(|broker| broker.is_controller_only)
-        };
-        if let Some(controller) = ids.iter().find(is_controller) {
-            return Err(format!(
-                "node {controller} is a dedicated controller and cannot hold replicas"
-            ));
-        }
-        if !ids.iter().any(|id| is_active(self.image, *id)) {
-            return Err(format!("none of these brokers is live: {brokers:?}"));
-        }
-        Ok(ids)
-    }
+/// Creates topics and adds partitions.
+///
+/// Invariant: a new topic has an unused name and ID, and a topic gets exactly the partitions that
+/// were counted against the limits.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicCreation<'a> {
+    image: &'a Image,
+    settings: &'a Settings,
+    incarnations: IncarnationControl<'a>,
+}
 
-    /// Returns the active brokers that can accept new replicas.
-    pub(super) fn candidates(&self) -> Vec<Candidate> {
-        self.assignable_brokers(true).collect()
+impl<'a> TopicCreation<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self { image, settings, incarnations: IncarnationControl::new(image, settings) }
     }
+}
 
-    /// Returns the brokers for new partitions with this many replicas. If too few are active, as
-    /// while one of three restarts, inactive brokers make up the difference. Their replicas join
-    /// the ISR when they return.
-    fn candidates_for(&self, replicas: usize, disks: &Disks) -> Vec<Candidate> {
-        let mut candidates = without_full(self.candidates(), &disks.nearly_full, replicas);
-        // At least one active broker is needed as the leader.
-        if !candidates.is_empty() {
-            let missing = replicas.saturating_sub(candidates.len());
-            candidates.extend(self.assignable_brokers(false).take(missing));
-        }
-        candidates
-    }
+/// Deletes, undeletes and purges topics (ADR 0044).
+///
+/// Invariant: a topic is deleted once, keeps its directories under every name, and is not erased to
+/// make room for an undeleted one.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicDeletion<'a> {
+    image: &'a Image,
+    settings: &'a Settings,
+    actor: &'a Actor,
+    topic_settings: TopicSettings<'a>,
+    creation: TopicCreation<'a>,
+}
 
-    /// Returns either the active or the inactive brokers on which replicas may be placed.
-    fn assignable_brokers(&self, active: bool) -> impl Iterator<Item = Candidate> {
-        let is_assignable = move |(id, broker): &(BrokerId, &Arc<Broker>)| {
-            let is_fully_drained = self.image.drain(*id) == Some(Drain::All);
-            let may_hold = !broker.cordoned && !broker.is_controller_only;
-            is_active(self.image, *id) == active && may_hold && !is_fully_drained
-        };
-        let brokers = self.image.brokers().filter(is_assignable);
-        brokers.map(|(id, broker)| Candidate { id, rack: broker.rack.clone() })
-    }
-
-    /// Returns the records that create partitions, starting at index `first`.
-    pub(super) fn new_partitions(
-        &self,
-        topic_id: TopicId,
-        first: usize,
-        replicas: Vec<Vec<BrokerId>>,
-    ) -> Vec<Record> {
-        let first = i32::try_from(first).expect("partition counts fit in 32 bits");
-        let record = |(index, replicas): (i32, Vec<BrokerId>)| {
-            let isr: Vec<BrokerId> =
-                replicas.iter().copied().filter(|id| is_active(self.image, *id)).collect();
-            let may_lead = |id: &&BrokerId| accepts_leadership(self.image, **id);
-            let leader = isr.iter().find(may_lead).or(isr.first()).copied();
-            assert!(leader.is_some(), "a new partition has a live replica");
-            let partition = Partition {
-                leader,
-                leader_epoch: LeaderEpoch(0),
-                partition_epoch: 0,
-                replicas,
-                isr,
-                elr: Vec::new(),
-                adding: Vec::new(),
-                removing: Vec::new(),
-                last_known_elr: Vec::new(),
-                truncations: Vec::new(),
-            };
-            Record::Partition { topic_id, index, partition }
-        };
-        (first..).zip(replicas).map(record).collect()
-    }
-
-    pub(super) fn find_topic(&self, topic: &TopicRef) -> Option<&Arc<Topic>> {
-        match topic {
-            TopicRef::Name(name) => self.image.topic(name),
-            TopicRef::Id(id) => self.image.visible_topic_by_id(*id),
+impl<'a> TopicDeletion<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings, actor: &'a Actor) -> Self {
+        Self {
+            image,
+            settings,
+            actor,
+            topic_settings: TopicSettings::new(image, settings),
+            creation: TopicCreation::new(image, settings),
         }
     }
 }
@@ -208,10 +146,4 @@ pub(super) fn count_occurrences<T: Ord>(items: impl Iterator<Item = T>) -> BTree
         *counts.entry(item).or_default() += 1;
     }
     counts
-}
-
-/// Derives the start of a topic's round-robin placement from its ID.
-pub(super) fn placement_start(id: TopicId) -> u64 {
-    let [.., a, b, c, d] = id.0;
-    u64::from(u32::from_be_bytes([a, b, c, d]))
 }

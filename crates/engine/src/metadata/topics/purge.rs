@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use wire::ownership::{Change, Object, ObjectKind};
 
+use super::TopicDeletion;
 use super::delete::erase_records;
 use super::undelete::UndeleteError;
 use crate::ids::TopicId;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::image::{Image, NameHistory, Topic};
 use crate::metadata::ownership::{Facts, decide};
 use crate::metadata::record::Record;
@@ -15,7 +16,7 @@ use crate::metadata::record::Record;
 /// The maximum number of topics that expire in one decision.
 const EXPIRED_MAX: usize = 256;
 
-impl Controller<'_> {
+impl TopicDeletion<'_> {
     /// Erases a deleted topic, and returns its hidden name.
     pub fn purge_topic(&self, id: TopicId) -> Decision<Result<Arc<str>, UndeleteError>> {
         let checked = self.find_hidden(id).and_then(|(topic, deletion)| {

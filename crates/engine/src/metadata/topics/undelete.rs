@@ -5,11 +5,12 @@ use std::sync::Arc;
 use config::{ConfigError, Properties};
 use wire::ownership::{Object, ObjectKind, Owner, Protection};
 
+use super::TopicDeletion;
 use super::create::CreateTopicError;
 use super::delete::{DeleteTopicError, rename_records};
 use crate::ids::TopicId;
 use crate::metadata::capacity::Disks;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::decision::Decision;
 use crate::metadata::image::{Deletion, NameHistory, Topic};
 use crate::metadata::internal::is_internal;
 use crate::metadata::ownership::protecting_orphan;
@@ -70,7 +71,7 @@ pub enum UndeleteError {
     },
 }
 
-impl Controller<'_> {
+impl TopicDeletion<'_> {
     /// Undeletes a topic.
     pub fn undelete_topic(
         &self,
@@ -127,7 +128,7 @@ impl Controller<'_> {
                 self.deletion_records(successor, retention_ms, request.now_ms)?
             }
             None => {
-                self.check_unused_name(name, disks)?;
+                self.creation.check_unused_name(name, disks)?;
                 Vec::new()
             }
         };
@@ -184,7 +185,7 @@ impl Controller<'_> {
         previewed.extend(
             eventual.get_key_value("retention.ms").map(|(key, value)| (key.clone(), value.clone())),
         );
-        if self.keeps_less(&previewed, &eventual) {
+        if self.topic_settings.keeps_less(&previewed, &eventual) {
             return Err(UndeleteError::KeepsLess);
         }
         Ok(overrides)

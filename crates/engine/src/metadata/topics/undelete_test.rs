@@ -9,7 +9,7 @@ use crate::ids::TopicId;
 use crate::metadata::invariants_test::{Cluster, new_topic};
 use crate::metadata::{
     DeleteTopicError, Disks, FeatureUpdate, Image, METADATA_VERSION, NewTopic, Resource,
-    TopicChange, TopicRef, Undelete, UndeleteError, UpdateType,
+    TopicChange, TopicRef, Undelete, UndeleteError, UpdateType, alter_owners, update_features,
 };
 
 fn cluster() -> Cluster {
@@ -25,11 +25,18 @@ fn cluster() -> Cluster {
 fn create(cluster: &mut Cluster, name: &str, partitions: i32, number: u64) -> Option<TopicId> {
     let configs = vec![("retention.ms".to_owned(), Some(number.to_string()))];
     let topic = NewTopic { configs, random_bits: [number; 2], ..new_topic(name, partitions, 1) };
-    cluster.run(|c| c.create_topics(vec![topic], false))[0].1.as_ref().ok().map(|it| it.id)
+    cluster.run(|c| c.topic_creation().create_topics(vec![topic], false))[0]
+        .1
+        .as_ref()
+        .ok()
+        .map(|it| it.id)
 }
 
 fn delete(cluster: &mut Cluster, name: &str, now_ms: i64) -> Result<(), DeleteTopicError> {
-    cluster.run(|c| c.delete_topics(vec![TopicRef::Name(name.to_owned())], now_ms)).remove(0).result
+    cluster
+        .run(|c| c.topic_deletion().delete_topics(vec![TopicRef::Name(name.to_owned())], now_ms))
+        .remove(0)
+        .result
 }
 
 fn undelete(
@@ -39,7 +46,7 @@ fn undelete(
     may_swap: bool,
 ) -> Result<(), UndeleteError> {
     let request = Undelete { id, name: name.into(), may_swap, ..Undelete::default() };
-    cluster.run(|c| c.undelete_topic(&request, &Disks::default()))
+    cluster.run(|c| c.topic_deletion().undelete_topic(&request, &Disks::default()))
 }
 
 fn hidden(cluster: &Cluster) -> Vec<&str> {
@@ -52,7 +59,7 @@ fn lower_level(cluster: &mut Cluster) -> bool {
         level: 7,
         update: UpdateType::UnsafeDowngrade,
     };
-    cluster.run(|c| c.update_features(&[update], false)).is_ok()
+    cluster.run(|c| update_features(c.image, &[update], false)).is_ok()
 }
 
 #[test]
@@ -72,7 +79,7 @@ fn a_deletion_stores_few_acls() {
     create(&mut cluster, "a", 1, 1);
     let acls = (0..100)
         .map(|it| wire::acl::Acl::from_parts([2, 3, 3, 3], ["a", &format!("User:{it}"), "*"]));
-    cluster.run(|c| c.create_acls(acls.collect()));
+    cluster.run(|c| c.security().create_acls(acls.collect()));
     delete(&mut cluster, "a", 0).unwrap();
     let stored = &cluster.image.hidden_topics().next().unwrap().deletion().unwrap().acls;
     assert!(stored.iter().map(|it| it.permission).eq([wire::acl::Permission::Deny]));
@@ -85,7 +92,7 @@ fn reading_and_deleting_stay_separate_rights() {
     create(&mut cluster, "a", 1, 1);
     let acls = [(3, "User:reader"), (6, "User:eraser")]
         .map(|(operation, user)| Acl::from_parts([2, 3, operation, 3], ["a", user, "*"]));
-    cluster.run(|c| c.create_acls(acls.into()));
+    cluster.run(|c| c.security().create_acls(acls.into()));
     delete(&mut cluster, "a", 0).unwrap();
     let topic = cluster.image.hidden_topics().next().unwrap();
     for (principal, expected) in [("User:reader", [true, false]), ("User:eraser", [false, true])] {
@@ -114,12 +121,12 @@ fn a_topic_returns_with_its_protection_and_its_cleanup_policy() {
         previous_owner: None,
         may_adopt: true,
     };
-    cluster.run(|c| c.alter_owners(vec![claim])).unwrap();
+    cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap();
     delete(&mut cluster, "a", 0).unwrap();
     let settings = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
     let compacting = Undelete { id, name: "b".into(), settings, ..Undelete::default() };
     assert_eq!(
-        cluster.run(|c| c.undelete_topic(&compacting, &Disks::default())),
+        cluster.run(|c| c.topic_deletion().undelete_topic(&compacting, &Disks::default())),
         Err(UndeleteError::KeepsLess)
     );
     undelete(&mut cluster, id, "b", false).unwrap();
@@ -137,11 +144,11 @@ fn a_quorum_recovery_starts_the_period_again() {
     create(&mut cluster, "a", 1, 1);
     delete(&mut cluster, "a", 0).unwrap();
     cluster.run(|c| crate::metadata::Decision {
-        records: c.quorum_recovery_records(&[], TopicId::ZERO),
+        records: c.incarnations().quorum_recovery_records(&[], TopicId::ZERO),
         reply: (),
     });
-    let purged =
-        [100, 119, 120].map(|now_ms| cluster.run(|c| c.purge_expired_topics(now_ms)).len());
+    let purged = [100, 119, 120]
+        .map(|now_ms| cluster.run(|c| c.topic_deletion().purge_expired_topics(now_ms)).len());
     assert_eq!(purged, [0, 0, 1]);
 }
 
@@ -181,8 +188,8 @@ proptest! {
                     prop_assert!(step == 5 || before.topic(name).is_none());
                     prop_assert_eq!(cluster.image.topic(name).unwrap().id, id);
                 },
-                6 => prop_assert_eq!(cluster.run(|c| c.purge_topic(id)).is_ok(), !id.is_zero()),
-                _ => drop(cluster.run(|c| c.purge_expired_topics(number.cast_signed()))),
+                6 => prop_assert_eq!(cluster.run(|c| c.topic_deletion().purge_topic(id)).is_ok(), !id.is_zero()),
+                _ => drop(cluster.run(|c| c.topic_deletion().purge_expired_topics(number.cast_signed()))),
             }
             let image = &cluster.image;
             for change in image.changed_topics(&before) {

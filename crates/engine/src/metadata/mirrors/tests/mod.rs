@@ -6,10 +6,10 @@ use config::Properties;
 use wire::mirror::{ProblemReason, SourceSettings, StopReason};
 
 use super::*;
-use crate::metadata::image::Promotion;
+use crate::metadata::image::{LinkHistory, Promotion};
 use crate::metadata::invariants_test::Cluster;
 use crate::metadata::record::Resource;
-use crate::metadata::{AlterConfigs, Capacities};
+use crate::metadata::{AlterConfigs, Capacities, alter_owners, update_features};
 
 fn request(operation: MirrorOperation, state: Option<MirrorState>) -> AlterMirror {
     let spec = MirrorSpec {
@@ -60,7 +60,7 @@ impl Cluster {
         operation: MirrorOperation,
         state: Option<MirrorState>,
     ) -> Result<(), MirrorError> {
-        self.run(|it| it.alter_mirror(&request(operation, state)))
+        self.run(|it| it.mirrors().alter_mirror(&request(operation, state)))
     }
 
     fn sync(&mut self, topic: SourceTopic) -> Vec<ProblemReason> {
@@ -77,7 +77,7 @@ impl Cluster {
             now_ms: 2,
         };
         let security = self.settings.security().unwrap();
-        let problems = self.run(|it| it.sync_mirror_topics(&sync, &security));
+        let problems = self.run(|it| it.mirror_topics().sync_mirror_topics(&sync, &security));
         problems.into_values().flatten().map(|it| it.reason).filter(|it| !it.is_notice()).collect()
     }
 
@@ -87,7 +87,7 @@ impl Cluster {
             (Arc::clone(self.image.mirror("m").unwrap()), self.image.topic("t").unwrap().id);
         let topics = [(id, Promotion { ends: ends.to_vec(), aborted: Vec::new() })].into();
         let promotions = Promotions { topics, now_ms: 3, ..Promotions::default() };
-        self.run(|it| it.promote_mirror(&"m".into(), &observed, &promotions));
+        self.run(|it| it.mirrors().promote_mirror(&"m".into(), &observed, &promotions));
         self.image.mirror("m").unwrap().state
     }
 
@@ -108,7 +108,7 @@ fn the_first_mirror_moves_the_producer_ids_once() {
     assert!(!cluster.image.is_local_producer(5));
     cluster
         .run(|it| {
-            it.alter_mirror(&AlterMirror {
+            it.mirrors().alter_mirror(&AlterMirror {
                 name: "n".into(),
                 random_bits: 99,
                 ..request(MirrorOperation::Create, None)
@@ -135,7 +135,7 @@ fn partitions_and_settings_follow_unless_they_are_set_here() {
     cluster.sync(source_topic(1, 5, "3000"));
     assert_eq!(cluster.retention(), "9");
     let reset = AlterConfigs { resource: Resource::Topic("t".into()), configs: Vec::new() };
-    cluster.run(|it| it.alter_configs(vec![reset], false));
+    cluster.run(|it| it.configs().alter_configs(vec![reset], false));
     assert_eq!(cluster.retention(), "2000", "the last copied value applies, not the default");
     cluster.sync(source_topic(1, 5, "3000"));
     assert_eq!(cluster.retention(), "3000");
@@ -197,7 +197,7 @@ fn only_a_failover_overrides_the_managing_resource() {
     let mut cluster = Cluster::with_brokers(1);
     let declared =
         AlterMirror { owner: Some("Mirror a/m".into()), ..request(MirrorOperation::Apply, None) };
-    cluster.run(|it| it.alter_mirror(&declared)).unwrap();
+    cluster.run(|it| it.mirrors().alter_mirror(&declared)).unwrap();
     assert!(cluster.alter(MirrorOperation::Apply, None).is_err());
     assert!(cluster.alter(MirrorOperation::SetState, Some(MirrorState::CutOver)).is_err());
     assert_eq!(cluster.alter(MirrorOperation::SetState, Some(MirrorState::FailedOver)), Ok(()));
@@ -235,7 +235,7 @@ fn a_teams_mirror_continues_only_the_platforms_topics_that_it_already_copies() {
         owner: Some("Mirror lab/m".into()),
         ..request(MirrorOperation::Create, None)
     };
-    cluster.run(|it| it.alter_mirror(&create)).unwrap();
+    cluster.run(|it| it.mirrors().alter_mirror(&create)).unwrap();
     cluster.sync(source_topic(1, 2, "1000"));
     let owners = [
         (ObjectKind::Cluster, "", "Cluster kafka/c"),
@@ -248,7 +248,7 @@ fn a_teams_mirror_continues_only_the_platforms_topics_that_it_already_copies() {
         previous_owner: None,
         may_adopt: true,
     });
-    cluster.run(|it| it.alter_owners(claims.into())).unwrap();
+    cluster.run(|it| alter_owners(it.image, claims.into())).unwrap();
     let mirror = cluster.image.mirror("m").unwrap();
     let may_copy =
         |name| mirror.check_change(&cluster.image, ObjectKind::Topic, name, Change::Adopt).is_ok();
@@ -288,7 +288,7 @@ impl Cluster {
         self.alter(MirrorOperation::Delete, None).unwrap();
         let mut create = request(MirrorOperation::Create, None);
         create.spec.adopt_existing = true;
-        self.run(|it| it.alter_mirror(&create)).unwrap();
+        self.run(|it| it.mirrors().alter_mirror(&create)).unwrap();
     }
 
     fn link(&self) -> &MirrorLink {
@@ -302,7 +302,7 @@ impl Cluster {
             ..Default::default()
         };
         let progress = [(self.image.topic("t").unwrap().id, progress)].into();
-        self.run(|it| it.record_mirror_progress(&progress));
+        self.run(|it| it.mirrors().record_mirror_progress(&progress));
     }
 
     fn repair(&mut self) -> RepairReport {
@@ -323,7 +323,7 @@ impl Cluster {
             is_preview: false,
             now_ms: 9,
         };
-        self.run(|it| it.repair_mirror(&target)).unwrap()
+        self.run(|it| it.mirror_repair().repair_mirror(&target)).unwrap()
     }
 
     fn set(&mut self, key: &str, value: &str) {
@@ -343,7 +343,10 @@ impl Cluster {
             [("team.g".to_owned(), SourceGroupSettings { is_share: true, overrides })].into();
         let sync = GroupSync { name: "m".into(), groups, predecessor: None };
         let security = self.settings.security().unwrap();
-        self.run(|it| it.sync_mirror_groups(&sync, &security)).into_values().flatten().collect()
+        self.run(|it| it.mirror_groups().sync_mirror_groups(&sync, &security))
+            .into_values()
+            .flatten()
+            .collect()
     }
 }
 
@@ -392,7 +395,7 @@ fn a_source_cannot_send_dead_letters_outside_the_mirrors_scope() {
     let mut cluster = Cluster::with_brokers(1);
     let mut create = request(MirrorOperation::Create, None);
     create.spec.scope = vec!["team.*".to_owned(), "dlq.team.*".to_owned()];
-    cluster.run(|it| it.alter_mirror(&create)).unwrap();
+    cluster.run(|it| it.mirrors().alter_mirror(&create)).unwrap();
     assert_eq!(cluster.sync_group("dlq.team.g"), []);
     assert_eq!(cluster.sync_group("dlq.other")[0].reason, ProblemReason::GroupsNotCopied);
     assert!(cluster.image.config(&Resource::Group("team.g".into())).values().eq(["dlq.team.g"]));
@@ -422,7 +425,7 @@ fn the_history_survives_its_encoding_and_a_downgrade_discards_it() {
         level: LEVEL_MIRRORS,
         update: UpdateType::SafeDowngrade,
     };
-    cluster.run(|it| it.update_features(&[update], false)).unwrap();
+    cluster.run(|it| update_features(it.image, &[update], false)).unwrap();
     cluster.sync(source_topic(1, 3, "2000"));
     assert!(cluster.image.to_records().iter().all(|it| it.level() <= LEVEL_MIRRORS));
 }
@@ -461,7 +464,7 @@ fn tenants_leave_mirrors_for_each_other_and_for_the_platform_team() {
                 name,
                 ..request(MirrorOperation::Apply, None)
             };
-            cluster.run(|it| it.alter_mirror(&apply)).is_ok()
+            cluster.run(|it| it.mirrors().alter_mirror(&apply)).is_ok()
         });
         results.count()
     });

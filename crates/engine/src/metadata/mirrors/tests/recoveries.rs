@@ -3,8 +3,8 @@
 use wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 
 use super::*;
-use crate::ids::{BrokerId, LeaderEpoch};
-use crate::metadata::{BrokerSpace, Disks, ReplicaSize, TopicRef, Undelete};
+use crate::ids::{BrokerId, LeaderEpoch, TopicId};
+use crate::metadata::{BrokerSpace, Disks, ReplicaSize, TopicRef, Undelete, correct_mirror_links};
 use crate::mirror::Selection;
 
 fn acl(user: &str, permission: Permission) -> Acl {
@@ -31,21 +31,21 @@ impl Cluster {
             groups: Vec::new(),
             predecessor: None,
         };
-        self.run(|it| it.sync_mirror_acls(&sync));
+        self.run(|it| it.mirror_acls().sync_mirror_acls(&sync));
         self.image.security().acls.iter().map(|acl| Acl::clone(acl)).collect()
     }
 
     fn hide_copy(&mut self) -> TopicId {
-        self.settings = config::Settings::resolve(
+        self.settings = Settings::resolve(
             [("klamm.deleted.topic.retention.ms".to_owned(), "1000".to_owned())].into(),
         )
         .unwrap();
-        self.run(|it| it.delete_topics(vec![TopicRef::Name("t".into())], 5))[0].id
+        self.run(|it| it.topic_deletion().delete_topics(vec![TopicRef::Name("t".into())], 5))[0].id
     }
 
     fn hide_and_undelete_copy(&mut self) {
         let undelete = Undelete { id: self.hide_copy(), name: "t".into(), ..Undelete::default() };
-        self.run(|it| it.undelete_topic(&undelete, &Disks::default())).unwrap();
+        self.run(|it| it.topic_deletion().undelete_topic(&undelete, &Disks::default())).unwrap();
     }
 
     fn lose_records_from(&mut self, end: i64) {
@@ -56,7 +56,7 @@ impl Cluster {
         partition.record_truncation(end);
         let mut records = vec![Record::Partition { topic_id: topic.id, index: 0, partition }];
         self.run(|it| {
-            it.correct_mirror_links(&mut records);
+            correct_mirror_links(it.image, &mut records);
             Decision { records, reply: () }
         });
     }
@@ -118,7 +118,7 @@ fn a_link_forgets_the_records_that_its_log_has_lost() {
     let mut cluster = Cluster::mirroring();
     let progress = TopicProgress { complete_as_of_ms: Some(500), ..TopicProgress::default() };
     let progress = [(cluster.image.topic("t").unwrap().id, progress)].into();
-    cluster.run(|it| it.record_mirror_progress(&progress));
+    cluster.run(|it| it.mirrors().record_mirror_progress(&progress));
     cluster.lose_records_from(1);
     assert_eq!(cluster.link().complete_as_of_ms, Some(cluster.link().since_ms));
     cluster.promote(MirrorState::FailedOver, &[8, 8]);
@@ -182,14 +182,14 @@ fn a_new_copy_that_a_local_acl_opens_gets_its_denials_first() {
         let mut cluster = Cluster::with_brokers(3);
         let mut create = request(MirrorOperation::Create, None);
         create.spec.acls = true;
-        cluster.run(|it| it.alter_mirror(&create)).unwrap();
+        cluster.run(|it| it.mirrors().alter_mirror(&create)).unwrap();
         if is_prepared {
             cluster.create("t", 2, 3);
         }
         let empty_local = cluster.image.topic("t").map(|it| it.id);
         let topic = SourceTopic { empty_local, ..source_topic(1, 2, "1000") };
         let wildcard = Acl { resource_name: "*".to_owned(), ..acl("guest", Permission::Allow) };
-        cluster.run(|it| it.create_acls(vec![Some(wildcard.clone())]));
+        cluster.run(|it| it.security().create_acls(vec![Some(wildcard.clone())]));
         cluster.sync_with(topic.clone(), SourceAcls::Unread("timed out".to_owned()));
         assert!(cluster.image.topic("t").is_none_or(|it| it.link.is_none()));
 
@@ -210,7 +210,7 @@ fn a_reversed_mirror_does_not_return_a_topic_to_whoever_has_its_name_now() {
         let mut cluster = Cluster::mirroring();
         let link = MirrorLink { source_id: cluster.hide_copy(), ..Default::default() };
         if is_purged {
-            cluster.run(|it| it.purge_topic(link.source_id)).unwrap();
+            cluster.run(|it| it.topic_deletion().purge_topic(link.source_id)).unwrap();
         }
         if is_recreated {
             cluster.create("t", 2, 3);
@@ -221,7 +221,7 @@ fn a_reversed_mirror_does_not_return_a_topic_to_whoever_has_its_name_now() {
             ..source_topic(2, 2, "1000")
         };
         let heir = acl("heir", Permission::Allow);
-        cluster.run(|it| it.create_acls(vec![Some(heir.clone())]));
+        cluster.run(|it| it.security().create_acls(vec![Some(heir.clone())]));
         let denied = SourceAcls::Read([heir.clone(), acl("heir", Permission::Deny)].into());
         for acls in [denied, SourceAcls::Read([].into()), SourceAcls::Unread("denied".to_owned())] {
             assert_eq!(

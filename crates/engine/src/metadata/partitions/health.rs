@@ -2,9 +2,9 @@
 
 use crate::ids::BrokerId;
 
-use super::controller::Controller;
-use super::image::{Image, Partition};
-use super::record::Record;
+use super::ReplicationControl;
+use crate::metadata::image::{Image, Partition};
+use crate::metadata::record::Record;
 
 /// Partition counts for one broker and for the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct PartitionChangeCounts {
     /// The number of leader elections.
     pub elections: u64,
     /// The number of elections whose leader may have lacked committed records. The caller must add
-    /// those that the records do not show ([`Controller::count_unclean_leaderships`]).
+    /// those that the records do not show ([`crate::metadata::ClusterControl::count_unclean_leaderships`]).
     pub unclean_elections: u64,
     /// The number of ISR shrinks.
     pub isr_shrinks: u64,
@@ -38,7 +38,7 @@ pub struct PartitionChangeCounts {
     pub isr_expands: u64,
 }
 
-impl Controller<'_> {
+impl ReplicationControl<'_> {
     /// Computes the partition counts for broker `id` and for the cluster.
     pub fn partition_health(&self, id: BrokerId) -> PartitionHealth {
         let mut health = PartitionHealth::default();
@@ -56,7 +56,7 @@ impl Controller<'_> {
                 health.under_replicated += usize::from(has_lagging_replica);
                 let in_sync = partition.isr.len();
                 let is_under_min_isr = in_sync < partition.replicas.len()
-                    && in_sync < partition.effective_min_isr(self.min_isr(topic));
+                    && in_sync < partition.effective_min_isr(self.topic_settings.min_isr(topic));
                 health.under_min_isr += usize::from(is_under_min_isr);
             }
         }
@@ -95,9 +95,10 @@ impl PartitionChangeCounts {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::ids::BrokerId;
     use crate::metadata::Resource;
     use crate::metadata::invariants_test::{Cluster, parse_partition};
+    use crate::metadata::*;
 
     #[test]
     fn partition_health_is_counted_per_broker() {
@@ -105,7 +106,7 @@ mod tests {
         cluster.set_partition("1/1,2,3/1,2");
         let health = |cluster: &Cluster, id| {
             let controller = Controller::new(&cluster.image, &cluster.settings);
-            controller.partition_health(BrokerId(id))
+            controller.replication().partition_health(BrokerId(id))
         };
         let as_leader = PartitionHealth {
             leaders: 1,
@@ -116,9 +117,9 @@ mod tests {
         assert_eq!(health(&cluster, 1), as_leader);
         let as_follower = PartitionHealth { replicas: 1, ..PartitionHealth::default() };
         assert_eq!(health(&cluster, 2), as_follower);
-        cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(2), 2, true)).unwrap();
         assert_eq!(health(&cluster, 1), PartitionHealth { under_min_isr: 1, ..as_leader });
-        cluster.run(|c| c.fence_broker(BrokerId(1), 1, true)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, true)).unwrap();
         assert_eq!(health(&cluster, 3), PartitionHealth { offline: 1, ..as_follower });
     }
 
@@ -127,7 +128,7 @@ mod tests {
         let mut cluster = Cluster::with_brokers(2);
         cluster.set_partition("1/1,2/1//2");
         let controller = Controller::new(&cluster.image, &cluster.settings);
-        let health = controller.partition_health(BrokerId(1));
+        let health = controller.replication().partition_health(BrokerId(1));
         assert_eq!((health.under_replicated, health.reassigning), (0, 1));
     }
 
@@ -141,7 +142,7 @@ mod tests {
             cluster.image.apply(&Record::Config { resource, key, value });
         }
         let controller = Controller::new(&cluster.image, &cluster.settings);
-        assert_eq!(controller.partition_health(BrokerId(1)).under_min_isr, 1);
+        assert_eq!(controller.replication().partition_health(BrokerId(1)).under_min_isr, 1);
     }
 
     #[test]

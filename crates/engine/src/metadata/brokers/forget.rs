@@ -3,9 +3,10 @@
 
 use crate::ids::BrokerId;
 
-use super::super::brokers::UnregisterBrokerError;
-use super::super::controller::{Controller, Decision};
-use super::drain::broker_loads;
+use super::ClusterControl;
+use crate::metadata::brokers::UnregisterBrokerError;
+use crate::metadata::decision::Decision;
+use crate::metadata::image::broker_loads;
 
 /// The reason ForgetBroker was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,7 +24,7 @@ pub enum ForgetBrokerError {
     },
 }
 
-impl Controller<'_> {
+impl ClusterControl<'_> {
     /// Unregisters a broker that is stopped and has no replicas. `epoch` is the expected broker
     /// epoch, or `None` for the current one.
     pub fn forget_broker(

@@ -8,11 +8,12 @@
 
 use crate::ids::BrokerId;
 
-use super::brokers::{UnknownBroker, change_broker_record};
-use super::controller::{Controller, Decision};
-use super::image::{Broker, Partition};
-use super::partitions::{is_active, is_live};
-use super::record::Record;
+use super::ClusterControl;
+use crate::metadata::brokers::change_broker_record;
+use crate::metadata::decision::Decision;
+use crate::metadata::image::{Broker, Partition, UnknownBroker};
+use crate::metadata::partitions::{is_active, is_live};
+use crate::metadata::record::Record;
 
 /// A broker's heartbeat request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,17 +41,17 @@ pub struct HeartbeatReply {
     pub should_shut_down: bool,
 }
 
-impl Controller<'_> {
+impl ClusterControl<'_> {
     /// Handles a heartbeat. A fenced broker is unfenced once it has caught up. During a controlled
     /// shutdown, each heartbeat transfers the leaderships that other brokers can take. The broker
     /// may stop once there are none left, and it has been removed from the ISR of every partition
-    /// that another broker leads ([`Controller::remove_from_isr`]).
+    /// that another broker leads ([`crate::metadata::ReplicationControl::remove_from_isr`]).
     pub fn heartbeat(
         &self,
         heartbeat: Heartbeat,
     ) -> Decision<Result<HeartbeatReply, UnknownBroker>> {
         let Heartbeat { id, epoch, want_fence, want_shut_down, is_caught_up } = heartbeat;
-        let broker = match self.registered_broker(id, epoch) {
+        let broker = match self.image.registered_broker(id, epoch) {
             Ok(broker) => broker,
             Err(error) => return Decision::reply_only(Err(error)),
         };
@@ -74,7 +75,7 @@ impl Controller<'_> {
         epoch: i64,
         fenced: bool,
     ) -> Decision<Result<(), UnknownBroker>> {
-        match self.registered_broker(id, epoch) {
+        match self.image.registered_broker(id, epoch) {
             Ok(broker) => {
                 let next = Broker { fenced, ..broker.clone() };
                 Decision { records: self.change_broker(id, broker, &next), reply: Ok(()) }
@@ -102,15 +103,18 @@ impl Controller<'_> {
         if !has_changed && !is_stopping {
             return Vec::new();
         }
-        let records = self.with_partition_changes(id, change_broker_record(id, next), |change| {
-            if next.fenced {
-                change.remove_from_isr(id)
-            } else if is_stopping {
-                change.transfer_leadership(id)
-            } else {
-                change
-            }
-        });
+        let records =
+            self.replication.with_partition_changes(id, change_broker_record(id, next), |change| {
+                if next.fenced {
+                    change.remove_from_isr(id)
+                } else if is_stopping {
+                    change.transfer_leadership(id)
+                } else {
+                    change
+                }
+            });
+        let still_leads = |record: &Record| matches!(record, Record::Partition { partition, .. } if partition.leader == Some(id));
+        assert!(!next.fenced || !records.iter().any(still_leads), "a fenced broker leads nothing");
         records.into_iter().skip(usize::from(!has_changed)).collect()
     }
 }

@@ -22,7 +22,7 @@ fn check(
     expected_state: &str,
 ) {
     let (is_fenced, should_shut_down) = expected;
-    let reply = cluster.run(|c| c.heartbeat(heartbeat));
+    let reply = cluster.run(|c| c.brokers().heartbeat(heartbeat));
     assert_eq!(reply, Ok(HeartbeatReply { is_fenced, should_shut_down }), "{heartbeat:?}");
     assert_eq!(cluster.partition_state(), expected_state, "{heartbeat:?}");
 }
@@ -31,14 +31,14 @@ fn check(
 fn broker_is_unfenced_once_caught_up_unless_it_asks_to_stay_fenced() {
     let mut cluster = Cluster::with_brokers(1);
     cluster.set_partition("1/1/1");
-    cluster.run(|c| c.register_broker(registration(1, 2))).unwrap();
+    cluster.run(|c| c.brokers().register_broker(registration(1, 2))).unwrap();
     let not_caught_up = Heartbeat { is_caught_up: false, ..heartbeat_from(1, 2) };
     check(&mut cluster, not_caught_up, (true, false), "-/1/1");
     let wants_fence = Heartbeat { want_fence: true, ..heartbeat_from(1, 2) };
     check(&mut cluster, wants_fence, (true, false), "-/1/1");
     check(&mut cluster, heartbeat_from(1, 2), (false, false), "1/1/1");
     let stale = Err(UnknownBroker { id: BrokerId(1), epoch: 1 });
-    assert_eq!(cluster.run(|c| c.heartbeat(heartbeat_from(1, 1))), stale);
+    assert_eq!(cluster.run(|c| c.brokers().heartbeat(heartbeat_from(1, 1))), stale);
     check(&mut cluster, not_caught_up, (false, false), "1/1/1");
     check(&mut cluster, wants_fence, (true, false), "-/1/1");
 }
@@ -48,7 +48,7 @@ fn heartbeat_without_changes_writes_no_records() {
     let mut cluster = Cluster::with_brokers(2);
     cluster.create("t", 3, 2);
     let before = cluster.log.len();
-    cluster.run(|c| c.heartbeat(heartbeat_from(1, 1))).unwrap();
+    cluster.run(|c| c.brokers().heartbeat(heartbeat_from(1, 1))).unwrap();
     assert_eq!(cluster.log.len(), before);
 }
 
@@ -66,7 +66,7 @@ fn stopping_broker_may_exit_after_leaving_leadership_and_isr() {
     check(&mut cluster, shutting_down, (false, false), "2/1,2/2/1");
     check(&mut cluster, shutting_down, (false, true), "2/1,2/2/1");
     // A broker that was never unfenced may stop immediately.
-    cluster.run(|c| c.register_broker(registration(1, 2))).unwrap();
+    cluster.run(|c| c.brokers().register_broker(registration(1, 2))).unwrap();
     let shutting_down = Heartbeat { want_shut_down: true, ..heartbeat_from(1, 3) };
     check(&mut cluster, shutting_down, (true, true), "2/1,2/2");
 }
@@ -114,7 +114,7 @@ fn fencing_moves_leadership_and_unfencing_the_last_isr_member_restores_it() {
     let mut cluster = Cluster::with_brokers(2);
     cluster.set_partition("1/1,2/1,2");
     let mut fence = |id: i32, fenced, expected_state: &str| {
-        cluster.run(|c| c.fence_broker(BrokerId(id), i64::from(id), fenced)).unwrap();
+        cluster.run(|c| c.brokers().fence_broker(BrokerId(id), i64::from(id), fenced)).unwrap();
         assert_eq!(cluster.partition_state(), expected_state);
     };
     fence(1, true, "2/1,2/2");

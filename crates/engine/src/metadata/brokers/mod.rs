@@ -4,18 +4,24 @@
 //! A replica's log is *complete* if it has all committed records. It is *unverified* if its broker
 //! cannot show that it is complete, as after a machine crash.
 
+mod forget;
+mod heartbeat;
+
+pub use self::forget::ForgetBrokerError;
+pub use self::heartbeat::{Heartbeat, HeartbeatReply};
+
 use std::sync::Arc;
 
-use config::{Durability, Listener};
+use config::{Durability, Listener, Settings};
 
 use crate::ids::BrokerId;
 
-use super::controller::{Controller, Decision};
-use super::features::{SupportedFeature, supports_level};
-use super::image::{Broker, Drain, Partition, Topic};
-use super::maintenance::broker_loads;
-use super::partitions::{PartitionChangeBuilder, is_live};
-use super::record::{Record, Resource};
+use super::decision::Decision;
+use super::features::{SupportedFeature, bootstrap_records, supports_level};
+use super::image::{Broker, Drain, Image, Partition, UnknownBroker, broker_loads};
+use super::partitions::{ReplicationControl, is_live};
+use super::record::Record;
+use super::topic_settings::TopicSettings;
 
 /// The number of producer IDs allocated to a broker at once.
 const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
@@ -95,16 +101,6 @@ pub enum RegisterBrokerError {
     },
 }
 
-/// The broker is not registered, or has a different epoch.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("broker {id} is not registered with epoch {epoch}")]
-pub struct UnknownBroker {
-    /// The broker ID.
-    pub id: BrokerId,
-    /// The broker epoch in the request.
-    pub epoch: i64,
-}
-
 /// The reason a broker cannot be unregistered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnregisterBrokerError {
@@ -129,7 +125,26 @@ pub struct ProducerIdBlock {
     pub len: i64,
 }
 
-impl Controller<'_> {
+/// Decides which brokers are registered, fenced and cordoned.
+///
+/// Invariant: a broker's epoch grows with each registration of a new process, and the decision that
+/// fences a broker takes all its leaderships.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterControl<'a> {
+    image: &'a Image,
+    topic_settings: TopicSettings<'a>,
+    replication: ReplicationControl<'a>,
+}
+
+impl<'a> ClusterControl<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a Settings) -> Self {
+        Self {
+            image,
+            topic_settings: TopicSettings::new(image, settings),
+            replication: ReplicationControl::new(image, settings),
+        }
+    }
+
     /// Like [`Self::register_broker`], but the first successful registration also bootstraps the
     /// cluster with `cluster_id`.
     pub fn register_and_bootstrap(
@@ -137,11 +152,15 @@ impl Controller<'_> {
         cluster_id: &Arc<str>,
         registration: Registration,
     ) -> Decision<Result<i64, RegisterBrokerError>> {
-        let mut records = self.bootstrap_records(cluster_id);
+        let mut records = bootstrap_records(self.image, cluster_id);
         let mut image = self.image.clone();
         records.iter().for_each(|record| image.apply(record));
-        let controller = Controller::new(&image, self.settings);
-        let mut decision = controller.register_broker(registration);
+        let bootstrapped = ClusterControl {
+            image: &image,
+            topic_settings: self.topic_settings.at(&image),
+            replication: self.replication.at(&image),
+        };
+        let mut decision = bootstrapped.register_broker(registration);
         if decision.reply.is_ok() {
             records.append(&mut decision.records);
             decision.records = records;
@@ -193,6 +212,7 @@ impl Controller<'_> {
             return Decision::reply_only(Err(RegisterBrokerError::Duplicate { id }));
         }
         let epoch = self.image.last_broker_epoch() + 1;
+        assert!(existing.is_none_or(|existing| existing.epoch < epoch), "broker epochs grow");
         let logs_complete = has_same_disk
             && existing.is_some_and(|existing| existing.epoch == registration.previous_epoch);
         let broker = Broker {
@@ -210,17 +230,21 @@ impl Controller<'_> {
         // An unregistered broker whose disk shows that its logs are complete needs no recovery.
         let is_verified_by_disk = existing.is_none() && has_same_disk;
         let record = Record::RegisterBroker { id, broker };
-        let mut records =
-            self.with_partition_changes_by_topic(id, record, |topic, partition, change| {
+        let mut records = self.replication.with_partition_changes_by_topic(
+            id,
+            record,
+            |topic, partition, change| {
                 if logs_complete {
                     change.remove_from_isr(id)
                 } else if self.image.supports_unclean_recovery() && !is_verified_by_disk {
-                    let is_fsync = partition.isr == [id] && self.is_fsync(topic, partition);
+                    let is_fsync =
+                        partition.isr == [id] && self.topic_settings.is_fsync(topic, partition);
                     change.restart_unverified(id, has_same_disk, is_fsync)
                 } else {
                     change.mark_log_incomplete(id, !has_same_disk)
                 }
-            });
+            },
+        );
         if self.image.drain(id) == Some(Drain::Leadership) {
             // A leadership drain prepares for one restart, which has now happened.
             records.push(Record::Drain { id, drain: None });
@@ -258,8 +282,7 @@ impl Controller<'_> {
             if !topic.partitions.iter().any(is_last_complete_replica) {
                 continue;
             }
-            let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
-            let config = self.settings.topic_lenient(&overrides);
+            let config = self.topic_settings.of(topic);
             let uses_fsync = |it: &Partition| {
                 has_same_disk && topic.durability(&config, it) == Durability::Fsync
             };
@@ -282,15 +305,16 @@ impl Controller<'_> {
         id: BrokerId,
         epoch: i64,
     ) -> Decision<Result<(), UnregisterBrokerError>> {
-        if let Err(error) = self.registered_broker(id, epoch) {
+        if let Err(error) = self.image.registered_broker(id, epoch) {
             return Decision::reply_only(Err(error.into()));
         }
         if is_live(self.image, id) {
             return Decision::reply_only(Err(UnregisterBrokerError::Running { id }));
         }
         let record = Record::UnregisterBroker { id, epoch };
-        let mut records =
-            self.with_partition_changes(id, record, |change| change.remove_from_isr(id));
+        let mut records = self
+            .replication
+            .with_partition_changes(id, record, |change| change.remove_from_isr(id));
         // The broker acquired the lease for its shutdown, and will never release it.
         if self.image.lease().is_some_and(|lease| lease.broker == id) {
             records.push(Record::Lease { lease: None });
@@ -305,7 +329,7 @@ impl Controller<'_> {
         epoch: i64,
         cordoned: bool,
     ) -> Decision<Result<(), UnknownBroker>> {
-        let broker = match self.registered_broker(id, epoch) {
+        let broker = match self.image.registered_broker(id, epoch) {
             Ok(broker) if broker.cordoned == cordoned => return Decision::reply_only(Ok(())),
             Ok(broker) => Broker { cordoned, ..broker.clone() },
             Err(error) => return Decision::reply_only(Err(error)),
@@ -326,99 +350,6 @@ impl Controller<'_> {
             records: vec![Record::ProducerIds { next }],
             reply: ProducerIdBlock { first, len: PRODUCER_IDS_PER_BLOCK },
         }
-    }
-
-    /// Returns the broker if it is registered with this epoch.
-    pub(super) fn registered_broker(
-        &self,
-        id: BrokerId,
-        epoch: i64,
-    ) -> Result<&Broker, UnknownBroker> {
-        let broker = self.image.broker(id).filter(|broker| broker.epoch == epoch);
-        broker.map(|broker| &**broker).ok_or(UnknownBroker { id, epoch })
-    }
-
-    /// Returns `record`, which changes broker `id`, followed by a record for each of that broker's
-    /// partitions that changes as a result.
-    pub(super) fn with_partition_changes(
-        &self,
-        id: BrokerId,
-        record: Record,
-        change: impl Fn(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_>,
-    ) -> Vec<Record> {
-        self.with_partition_changes_by_topic(id, record, |_, _, it| change(it))
-    }
-
-    fn with_partition_changes_by_topic(
-        &self,
-        id: BrokerId,
-        record: Record,
-        change: impl for<'c> Fn(
-            &Topic,
-            &Partition,
-            PartitionChangeBuilder<'c>,
-        ) -> PartitionChangeBuilder<'c>,
-    ) -> Vec<Record> {
-        let mut image = self.image.clone();
-        image.apply(&record);
-        let controller = Controller::new(&image, self.settings);
-        let mut records = vec![record];
-        records.extend(
-            controller
-                .change_partitions_by_topic(|partition| partition.replicas.contains(&id), change),
-        );
-        records
-    }
-
-    /// Applies `change` to every partition that `is_affected`, and returns a record for each one
-    /// that changes.
-    pub(super) fn change_partitions(
-        &self,
-        is_affected: impl Fn(&Partition) -> bool,
-        change: impl Fn(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_>,
-    ) -> Vec<Record> {
-        self.change_partitions_by_topic(is_affected, |_, _, it| change(it))
-    }
-
-    fn change_partitions_by_topic(
-        &self,
-        is_affected: impl Fn(&Partition) -> bool,
-        change: impl for<'c> Fn(
-            &Topic,
-            &Partition,
-            PartitionChangeBuilder<'c>,
-        ) -> PartitionChangeBuilder<'c>,
-    ) -> Vec<Record> {
-        let mut records = Vec::new();
-        for topic in self.image.topics() {
-            if !topic.partitions.iter().any(&is_affected) {
-                continue;
-            }
-            let min_isr = self.min_isr(topic);
-            let partitions = (0..).zip(&topic.partitions);
-            records.extend(partitions.filter(|(_, it)| is_affected(it)).filter_map(
-                |(index, it)| {
-                    let partition =
-                        change(topic, it, PartitionChangeBuilder::new(self.image, it, min_isr))
-                            .build()?;
-                    Some(Record::Partition { topic_id: topic.id, index, partition })
-                },
-            ));
-        }
-        records
-    }
-
-    /// Whether a partition's records are committed only once they are flushed.
-    pub(super) fn is_fsync(&self, topic: &Topic, partition: &Partition) -> bool {
-        let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
-        topic.durability(&self.settings.topic_lenient(&overrides), partition) == Durability::Fsync
-    }
-
-    /// Returns a topic's `min.insync.replicas`.
-    pub(super) fn min_isr(&self, topic: &Topic) -> usize {
-        let overrides = self.image.config(&Resource::Topic(topic.name.clone()));
-        let min_isr = self.settings.min_insync_replicas(&overrides);
-        usize::try_from(min_isr).expect("the setting is at least 1")
     }
 }
 
@@ -443,14 +374,14 @@ mod tests {
             let partition = cluster.image.partition("t", 1).unwrap();
             (partition.leader.map(|id| id.0), partition.leader_epoch.0)
         };
-        assert_eq!(cluster.run(|c| c.register_broker(registration(1, 1))), Ok(1));
+        assert_eq!(cluster.run(|c| c.brokers().register_broker(registration(1, 1))), Ok(1));
         assert_eq!(state(&cluster), (Some(1), 0));
-        assert_eq!(cluster.run(|c| c.register_broker(registration(1, 2))), Ok(2));
+        assert_eq!(cluster.run(|c| c.brokers().register_broker(registration(1, 2))), Ok(2));
         assert_eq!(state(&cluster), (None, 1));
         cluster.heartbeat(1);
         assert_eq!(state(&cluster), (Some(1), 2));
         let with_rack = Registration { rack: Some("r".into()), ..registration(1, 2) };
-        assert_eq!(cluster.run(|c| c.register_broker(with_rack)), Ok(2));
+        assert_eq!(cluster.run(|c| c.brokers().register_broker(with_rack)), Ok(2));
         assert_eq!(state(&cluster), (Some(1), 2));
     }
 
@@ -461,17 +392,17 @@ mod tests {
         let alive = Registration { predecessor_is_alive: true, ..registration(1, 2) };
         let second = Registration { directory: other_directory, ..alive.clone() };
         assert_eq!(
-            cluster.run(|c| c.register_broker(second)),
+            cluster.run(|c| c.brokers().register_broker(second)),
             Err(RegisterBrokerError::Duplicate { id: BrokerId(1) })
         );
         assert_eq!(
-            cluster.run(|c| c.register_broker(alive)),
+            cluster.run(|c| c.brokers().register_broker(alive)),
             Ok(2),
             "the directory was not locked"
         );
         let without_listeners = Registration { listeners: Vec::new(), ..registration(2, 2) };
         assert_eq!(
-            cluster.run(|c| c.register_broker(without_listeners)),
+            cluster.run(|c| c.brokers().register_broker(without_listeners)),
             Err(RegisterBrokerError::NoListeners { id: BrokerId(2) })
         );
     }
@@ -489,7 +420,7 @@ mod tests {
             LogCondition::Unverified => request.previous_epoch = -1,
             LogCondition::NewDisk => request.directory = wire::Uuid([99; 16]),
         }
-        cluster.run(|c| c.register_broker(request)).unwrap();
+        cluster.run(|c| c.brokers().register_broker(request)).unwrap();
         assert_eq!(
             cluster.partition_state(),
             expected,
@@ -533,11 +464,11 @@ mod tests {
     /// records.
     fn register_and_count_unclean(cluster: &mut Cluster, request: &Registration) -> u64 {
         let controller = Controller::new(&cluster.image, &cluster.settings);
-        let count = controller.count_unclean_leaderships(request);
-        cluster.run(|c| c.register_broker(request.clone())).unwrap();
+        let count = controller.brokers().count_unclean_leaderships(request);
+        cluster.run(|c| c.brokers().register_broker(request.clone())).unwrap();
         let controller = Controller::new(&cluster.image, &cluster.settings);
         assert_eq!(
-            controller.count_unclean_leaderships(request),
+            controller.brokers().count_unclean_leaderships(request),
             0,
             "a retry is not counted again"
         );
@@ -580,15 +511,15 @@ mod tests {
         let mut cluster = Cluster::with_brokers(3);
         cluster.set_partition("3/3,1,2/3,1,2");
         let id = BrokerId(3);
-        assert!(cluster.run(|c| c.unregister_broker(id, 9)).is_err());
+        assert!(cluster.run(|c| c.brokers().unregister_broker(id, 9)).is_err());
         let running_error = Err(UnregisterBrokerError::Running { id });
-        assert_eq!(cluster.run(|c| c.unregister_broker(id, 3)), running_error);
-        cluster.run(|c| c.fence_broker(id, 3, true)).unwrap();
-        cluster.run(|c| c.unregister_broker(id, 3)).unwrap();
+        assert_eq!(cluster.run(|c| c.brokers().unregister_broker(id, 3)), running_error);
+        cluster.run(|c| c.brokers().fence_broker(id, 3, true)).unwrap();
+        cluster.run(|c| c.brokers().unregister_broker(id, 3)).unwrap();
         assert_eq!(cluster.partition_state(), "1/3,1,2/1,2");
         cluster.image = Image::from_records(&cluster.image.to_records());
         cluster.log = cluster.image.to_records();
-        assert_eq!(cluster.run(|c| c.register_broker(registration(3, 1))), Ok(4));
+        assert_eq!(cluster.run(|c| c.brokers().register_broker(registration(3, 1))), Ok(4));
     }
 
     #[test]
@@ -596,14 +527,14 @@ mod tests {
         for (previous_epoch, expected) in [(1, "-/1,2,3/1"), (-1, "-/2,3,1/")] {
             let mut cluster = Cluster::with_brokers(3);
             let id = BrokerId(1);
-            cluster.run(|c| c.fence_broker(id, 1, true)).unwrap();
+            cluster.run(|c| c.brokers().fence_broker(id, 1, true)).unwrap();
             cluster.set_partition("-/1,2,3/1");
-            cluster.run(|c| c.unregister_broker(id, 1)).unwrap();
+            cluster.run(|c| c.brokers().unregister_broker(id, 1)).unwrap();
             assert_eq!(cluster.partition_state(), "-/1,2,3/1", "the broker may return");
             let request = Registration { previous_epoch, ..registration(1, 7) };
-            let epoch = cluster.run(|c| c.register_broker(request)).unwrap();
+            let epoch = cluster.run(|c| c.brokers().register_broker(request)).unwrap();
             assert_eq!(cluster.partition_state(), expected);
-            cluster.run(|c| c.fence_broker(id, epoch, false)).unwrap();
+            cluster.run(|c| c.brokers().fence_broker(id, epoch, false)).unwrap();
             let is_leader = cluster.partition_state().starts_with('1');
             assert_eq!(
                 is_leader,
@@ -620,7 +551,7 @@ mod tests {
             is_controller_only: true,
             ..registration(id, incarnation)
         };
-        let epoch = cluster.run(|c| c.register_broker(controller_only(3, 1))).unwrap();
+        let epoch = cluster.run(|c| c.brokers().register_broker(controller_only(3, 1))).unwrap();
         cluster.heartbeat(3);
         assert!(
             !cluster.image.broker(BrokerId(3)).unwrap().fenced,
@@ -632,7 +563,7 @@ mod tests {
         assert!(
             topic.partitions.iter().all(|partition| !partition.replicas.contains(&BrokerId(3)))
         );
-        let result = cluster.run(|c| c.register_broker(controller_only(1, 2)));
+        let result = cluster.run(|c| c.brokers().register_broker(controller_only(1, 2)));
         assert_eq!(result, Err(RegisterBrokerError::HasReplicas { id: BrokerId(1) }));
         cluster.image = Image::from_records(&cluster.image.to_records());
         let broker = cluster.image.broker(BrokerId(3)).unwrap();
@@ -650,7 +581,7 @@ mod tests {
             cluster.image.apply(&Record::Config { resource, key, value });
         }
         let controller = Controller::new(&cluster.image, &cluster.settings);
-        let fenced = controller.fence_broker(BrokerId(2), 2, true);
+        let fenced = controller.brokers().fence_broker(BrokerId(2), 2, true);
         fenced.records.iter().for_each(|record| cluster.image.apply(record));
         assert_eq!(cluster.partition_state(), "1/1,2/1/2", "one replica is below the minimum ISR");
     }
@@ -658,12 +589,12 @@ mod tests {
     #[test]
     fn cordoned_broker_gets_no_new_replicas() {
         let mut cluster = Cluster::with_brokers(2);
-        cluster.run(|c| c.cordon_broker(BrokerId(1), 1, true)).unwrap();
+        cluster.run(|c| c.brokers().cordon_broker(BrokerId(1), 1, true)).unwrap();
         cluster.create("t", 4, 1);
         let topic = cluster.image.topic("t").unwrap();
         assert!(topic.partitions.iter().all(|it| it.replicas == [BrokerId(2)]));
         let restarted = Registration { previous_epoch: 1, ..registration(1, 2) };
-        cluster.run(|c| c.register_broker(restarted)).unwrap();
+        cluster.run(|c| c.brokers().register_broker(restarted)).unwrap();
         assert!(
             cluster.image.broker(BrokerId(1)).unwrap().cordoned,
             "the cordon survives a restart"
