@@ -7,17 +7,12 @@ use std::time::Duration;
 
 use engine::BrokerId;
 use engine::metadata::{AcquireLeaseError, Controller, Decision, Lease, LeaseClock, NotHeld};
+use wire::private::LeaseOperation;
 use wire::{DisruptionLeaseRequest, DisruptionLeaseResponse, ErrorCode, Str};
 
 use super::{ActiveController, ControllerRequest, stopping_brokers, voters};
 use crate::errors::KafkaCode;
 use crate::metadata::CommitError;
-
-/// The operation codes of the request.
-pub(crate) const ACQUIRE: i8 = 0;
-pub(crate) const RENEW: i8 = 1;
-pub(crate) const RELEASE: i8 = 2;
-const DESCRIBE: i8 = 3;
 
 /// The codes for the reason of a rejection.
 const HELD: i8 = 1;
@@ -56,16 +51,19 @@ impl<'a> LeaseContext<'a> {
 impl ControllerRequest for DisruptionLeaseRequest {
     async fn handle(self, active: &Arc<ActiveController>) -> DisruptionLeaseResponse {
         let (broker, holder) = (BrokerId(self.broker_id), Arc::from(&*self.holder));
-        if self.operation == ACQUIRE && *self.holder == *stopping_brokers::lease_holder(broker) {
+        let operation = LeaseOperation::from_code(self.operation);
+        if operation == Ok(LeaseOperation::Acquire)
+            && *self.holder == *stopping_brokers::lease_holder(broker)
+        {
             stopping_brokers::record_request(active, broker);
         }
         let lease = Lease { broker, holder, ttl_ms: self.ttl_ms };
-        let rejection = match self.operation {
-            ACQUIRE => acquire(active, lease).await,
-            RENEW => renew(active, lease).await,
-            RELEASE => release(active, lease).await,
-            DESCRIBE => confirm_leadership(active).await,
-            other => Some((ErrorCode::InvalidRequest, 0, format!("unknown operation {other}"))),
+        let rejection = match operation {
+            Ok(LeaseOperation::Acquire) => acquire(active, lease).await,
+            Ok(LeaseOperation::Renew) => renew(active, lease).await,
+            Ok(LeaseOperation::Release) => release(active, lease).await,
+            Ok(LeaseOperation::Describe) => confirm_leadership(active).await,
+            Err(unknown) => Some((ErrorCode::InvalidRequest, 0, unknown.to_string())),
         };
         let (code, rejection_kind, message) = match rejection {
             None => (ErrorCode::None, 0, None),

@@ -42,7 +42,6 @@ use crate::node::Node;
 use crate::quorum::{Quorum, QuorumRef};
 
 pub(crate) use handovers::LocalLeaders;
-pub(crate) use leases::{ACQUIRE, RELEASE, RENEW};
 pub(crate) use loads::{LocalSizes, measure_loads, measure_space};
 pub(crate) use min_isr::apply_min_isr;
 pub(crate) use requests::{granted_session_timeout, nearly_full_field};

@@ -15,7 +15,7 @@ use wire::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
     AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
     BrokerRegistrationRequest, BrokerRegistrationResponse, CreateTopicsRequest,
-    CreateTopicsResponse, ErrorCode, TaggedFields, Uuid,
+    CreateTopicsResponse, ErrorCode, Tag, TaggedFields, Uuid,
 };
 use world::tasks::spawn_local;
 
@@ -111,8 +111,7 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         let is_registered = state.image.broker(id).is_some_and(|broker| broker.epoch == epoch);
         let pending = is_registered.then(|| InFlightHeartbeat::begin(active, id, epoch));
         if is_registered {
-            let fields = self.unknown.as_slice();
-            active.set_nearly_full(id, fields.iter().any(|field| field.tag == NEARLY_FULL_TAG));
+            active.set_nearly_full(id, self.unknown.has(Tag::NearlyFull));
             let removal =
                 pending_isr_removals::remove_from_isr(Arc::clone(active), id, applied_version);
             // A stopping broker's response must reflect the removals. Other brokers do not wait,
@@ -162,35 +161,27 @@ impl ControllerRequest for BrokerHeartbeatRequest {
     }
 }
 
-/// The empty tagged field of a heartbeat request with which a broker asks for no new partitions.
-/// Kafka has no such field.
-const NEARLY_FULL_TAG: u32 = 10_010;
-
 /// Returns the tagged fields that tell the controller whether the broker's disk is nearly full.
 pub(crate) fn nearly_full_field(is_nearly_full: bool) -> TaggedFields {
     let mut fields = TaggedFields::EMPTY;
     if is_nearly_full {
-        fields.push(NEARLY_FULL_TAG, Bytes::new());
+        fields.add(Tag::NearlyFull, Bytes::new());
     }
     fields
 }
 
-/// The tagged field of a heartbeat response that carries the controller's
-/// `broker.session.timeout.ms`. Kafka has no such field.
-const SESSION_TAG: u32 = 10_000;
-
 fn session_field(active: &ActiveController) -> TaggedFields {
     let timeout_ms = active.node.state().settings.broker.broker_session_timeout_ms;
     let mut fields = TaggedFields::EMPTY;
-    fields.push(SESSION_TAG, Bytes::copy_from_slice(&timeout_ms.to_be_bytes()));
+    fields.add(Tag::SessionTimeout, Bytes::copy_from_slice(&timeout_ms.to_be_bytes()));
     fields
 }
 
 /// Returns the session timeout that a heartbeat response grants, or `None` if the controller runs
 /// an older version.
 pub(crate) fn granted_session_timeout(response: &BrokerHeartbeatResponse) -> Option<Duration> {
-    let field = response.unknown.as_slice().iter().find(|field| field.tag == SESSION_TAG)?;
-    let timeout_ms = u32::from_be_bytes(field.bytes[..].try_into().ok()?);
+    let field = response.unknown.get(Tag::SessionTimeout)?;
+    let timeout_ms = u32::from_be_bytes(field[..].try_into().ok()?);
     Some(Duration::from_millis(u64::from(timeout_ms)))
 }
 

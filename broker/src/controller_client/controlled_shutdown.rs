@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use engine::BrokerId;
 use engine::metadata::Image;
+use wire::private::LeaseOperation;
 use wire::{DisruptionLeaseRequest, Str};
 
 use super::{BrokerLifecycle, ChannelError, ControllerChannel};
-use crate::controller::{ACQUIRE, RELEASE, RENEW, lease_holder};
+use crate::controller::lease_holder;
 use crate::node::Node;
 
 /// The timeout of a request to the controller.
@@ -25,9 +26,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// process that is restarted immediately registers within seconds.
 const RESTART_GRACE: Duration = Duration::from_secs(15);
 
-fn request(node: &Node, operation: i8) -> DisruptionLeaseRequest {
+fn request(node: &Node, operation: LeaseOperation) -> DisruptionLeaseRequest {
     DisruptionLeaseRequest {
-        operation,
+        operation: operation.code(),
         broker_id: node.id.0,
         holder: Str::from(lease_holder(node.id)),
         ttl_ms: node.state().settings.broker.stop_lease_ms,
@@ -55,7 +56,10 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
         // A local controller that has lost its majority never responds, so the timeout is enforced
         // here.
         let result = clock
-            .timeout(REQUEST_TIMEOUT, channel.send(request(node, ACQUIRE), REQUEST_TIMEOUT))
+            .timeout(
+                REQUEST_TIMEOUT,
+                channel.send(request(node, LeaseOperation::Acquire), REQUEST_TIMEOUT),
+            )
             .await
             .unwrap_or(Err(ChannelError::NoController));
         let reason = match result {
@@ -114,7 +118,11 @@ pub(crate) async fn release_lease_when_in_sync(
             lease.broker == node.id && *lease.holder == *own_holder
         };
         let Some(lease) = state.image.lease().filter(|lease| is_own(lease)) else { return };
-        let operation = if is_in_sync(&state.image, node.id) { RELEASE } else { RENEW };
+        let operation = if is_in_sync(&state.image, node.id) {
+            LeaseOperation::Release
+        } else {
+            LeaseOperation::Renew
+        };
         let result = channel.send(request(node, operation), REQUEST_TIMEOUT).await;
         if !result.is_ok_and(|response| response.error_code == 0) {
             clock.sleep(RETRY_BACKOFF).await;

@@ -14,7 +14,7 @@ use storage::FileRange;
 use storage::{AbortedSearch, FileRead, ReadError, ReadRequest};
 use wire::fetch::response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use wire::record::Batches;
-use wire::{ErrorCode, Records};
+use wire::{ErrorCode, Records, Tag};
 use world::tasks::{Pool, blocking};
 
 use crate::errors::KafkaCode;
@@ -358,8 +358,8 @@ impl LogReadResult {
         };
         if let Some(Route::Download(downloads)) = &self.route {
             let ranges: Vec<_> = downloads.iter().map(|it| it.range).collect();
-            partition.unknown.push(ObjectRange::TAG, ObjectRange::encode(&ranges).into());
-            partition.unknown.push(Download::TAG, Download::encode_requests(downloads).into());
+            partition.unknown.add(Tag::ObjectRanges, ObjectRange::encode(&ranges).into());
+            partition.unknown.add(Tag::Downloads, Download::encode_requests(downloads).into());
         }
         if let Some((epoch, end_offset)) = self.diverging {
             partition.diverging_epoch =

@@ -3,25 +3,26 @@
 use bytes::Bytes;
 use engine::Offset;
 use engine::replication::via_bucket::{Download, ObjectRange};
-use wire::FetchResponse;
 use wire::fetch::response::PartitionData;
 use wire::record::Batches;
+use wire::{FetchResponse, Tag};
 
 use super::session::{FetchSessionClient, partition_id};
 use crate::tier::TieredStorage;
 
-fn field(data: &PartitionData, tag: u32) -> &[u8] {
-    data.unknown.as_slice().iter().find(|it| it.tag == tag).map_or(&[], |it| &it.bytes)
+fn field(data: &PartitionData, tag: Tag) -> &[u8] {
+    data.unknown.get(tag).map_or(&[], |it| it)
 }
 
 fn ranges_of(data: &PartitionData) -> Vec<ObjectRange> {
-    ObjectRange::decode(field(data, ObjectRange::TAG)).unwrap_or_default()
+    ObjectRange::decode(field(data, Tag::ObjectRanges)).unwrap_or_default()
 }
 
 /// Returns the download of each range in a response, in order.
 fn downloads_of(response: &FetchResponse) -> Vec<Download> {
     let partitions = || response.responses.iter().flat_map(|it| &it.partitions);
-    let planned = partitions().map(|it| Download::decode(&ranges_of(it), field(it, Download::TAG)));
+    let planned =
+        partitions().map(|it| Download::decode(&ranges_of(it), field(it, Tag::Downloads)));
     match planned.collect::<Option<Vec<_>>>() {
         Some(downloads) => downloads.concat(),
         // A leader of an older version sends only the ranges.

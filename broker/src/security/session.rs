@@ -8,8 +8,8 @@ use std::time::Duration;
 use auth::UserName;
 use bytes::Bytes;
 use engine::security::{Credential, CredentialKey, SecurityImage};
-use wire::Message;
 use wire::embedded::DefaultPrincipalData;
+use wire::{Message, Tag};
 
 use super::{Listener, Sasl};
 
@@ -33,10 +33,6 @@ const FORWARDED_AS: [(Privilege, &str); 3] = [
     (Privilege::Unrestricted, "SuperUser"),
     (Privilege::SuperListener, "SuperListener"),
 ];
-
-/// The tagged field of a forwarded principal that holds the current user name, when the name field
-/// holds the legacy form ([`Identity::alias`]).
-const USER_NAME_TAG: u32 = 10_000;
 
 #[derive(Clone)]
 pub(crate) struct Identity {
@@ -77,7 +73,7 @@ impl Identity {
         // An older controller reads only the name field, and has ACLs for the legacy form.
         if let Some(legacy) = self.users().nth(1) {
             data.name = legacy.into();
-            data.unknown.push(USER_NAME_TAG, self.user().to_owned().into());
+            data.unknown.add(Tag::UserName, self.user().to_owned().into());
         }
         [&[0, 0], &*data.to_bytes(0).expect("user names are short")].concat().into()
     }
@@ -88,8 +84,8 @@ impl Identity {
                 .ok()?;
         let privilege = FORWARDED_AS.iter().find(|it| data.r#type == it.1)?.0;
         let mut user = UserName::from(data.name.as_str());
-        if let Some(field) = data.unknown.as_slice().iter().find(|it| it.tag == USER_NAME_TAG) {
-            let name = str::from_utf8(&field.bytes).ok()?.to_owned();
+        if let Some(field) = data.unknown.get(Tag::UserName) {
+            let name = str::from_utf8(field).ok()?.to_owned();
             user = UserName { name, legacy: Some(user.name) };
         }
         Some(Self::new(&user, privilege))

@@ -4,10 +4,12 @@
 use std::rc::Rc;
 
 use engine::share::{ShareError, Snapshot};
-use wire::queue::{JobTotals, TOTALS_TAG, read_tag, tagged};
+use wire::queue::JobTotals;
 use wire::read_share_group_state::request as read;
 use wire::write_share_group_state::request as write;
-use wire::{ErrorCode, ReadShareGroupStateRequest, Str, WriteShareGroupStateRequest};
+use wire::{
+    ErrorCode, ReadShareGroupStateRequest, Str, Tag, TaggedFields, WriteShareGroupStateRequest,
+};
 
 use super::SharePartitions;
 use super::partition::LedPartition;
@@ -58,7 +60,7 @@ pub(super) async fn claim(
         .iter()
         .map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
     let mut snapshot = Snapshot::from_rows(rows).ok_or(ErrorCode::CorruptMessage)?;
-    if let Some(totals) = read_tag(&result.unknown, TOTALS_TAG, JobTotals::read)? {
+    if let Some(totals) = result.unknown.read(Tag::JobTotals, JobTotals::read)? {
         snapshot.totals = totals;
     }
     Ok((result.state_epoch, snapshot))
@@ -93,7 +95,7 @@ pub(super) async fn store(
         partition: index,
         state_epoch: version,
         state_batches: batches.collect(),
-        unknown: tagged(TOTALS_TAG, |w| snapshot.totals.write(w)),
+        unknown: TaggedFields::with(Tag::JobTotals, |w| snapshot.totals.write(w)),
         ..Default::default()
     }];
     let request = WriteShareGroupStateRequest {

@@ -13,10 +13,12 @@ use engine::metadata::{Resource, SHARE_VERSION};
 use engine::share::{LogBounds, Policy, ShareError, SharePartition, Snapshot};
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
-use wire::queue::{JOBS_TAG, JobCounts, JobTotals, read_tag, tagged};
+use wire::queue::{JobCounts, JobTotals};
 use wire::read_share_group_state::request::{PartitionData, ReadStateData};
 use wire::record::{self, Header};
-use wire::{DecodeError, ErrorCode, ReadShareGroupStateRequest, Reader, Str, Writer};
+use wire::{
+    DecodeError, ErrorCode, ReadShareGroupStateRequest, Reader, Str, Tag, TaggedFields, Writer,
+};
 use world::tasks::spawn_local;
 
 use super::SharePartitions;
@@ -116,20 +118,20 @@ impl SharePartitions {
                 partition: id.index,
                 // An older broker takes the request for a claim, and refuses this epoch.
                 leader_epoch: -1,
-                unknown: tagged(JOBS_TAG, |w| stored.write(w)),
+                unknown: TaggedFields::with(Tag::Jobs, |w| stored.write(w)),
             }],
             ..Default::default()
         });
         let request = ReadShareGroupStateRequest {
             group_id: Str::from(group),
             topics: topics.collect(),
-            unknown: wire::queue::flag(JOBS_TAG),
+            unknown: TaggedFields::flag(Tag::Jobs),
         };
         let mut counted = Counted::new();
         for topic in self.send_for(Purpose::GroupLag, first, &request).await?.results {
             for it in topic.partitions {
                 let id = PartitionId { topic: topic.topic_id, index: it.partition };
-                counted.insert(id, read_tag(&it.unknown, JOBS_TAG, JobCounts::read)?);
+                counted.insert(id, it.unknown.read(Tag::Jobs, JobCounts::read)?);
             }
         }
         Ok(counted)

@@ -81,16 +81,16 @@ use world::clock::Clock;
 use world::{Bucket, Rng, Tasks, World};
 
 pub(crate) use cache::Load;
-pub(crate) use damage::probe::{PROBE_COPIES, request_repairs};
+pub(crate) use damage::probe::request_repairs;
 pub(crate) use damage::scrub::scrub;
-pub(crate) use disk::reclaim::{UPLOAD_FIRST, UPLOAD_NOW, reclaim_space};
+pub(crate) use disk::reclaim::reclaim_space;
 pub(crate) use read::{RemoteOffsetQuery, RemoteReadError, RemoteRecords};
 pub(crate) use remote_log_manager::{RemoteLogManager, request_orphan_cleanup, run_remote_tasks};
 pub(crate) use requests::{RequestExecutor, RequestStats};
 pub(crate) use reset::reset_to_remote_end;
 pub(crate) use restore::check::RestoreReport;
 pub(crate) use restore::cluster_id_to_restore;
-pub(crate) use restore::retention::{DEFAULT_RETENTION, DefaultRetention};
+pub(crate) use restore::retention::default_retention;
 pub(crate) use tasks::spawn_tasks;
 pub(crate) use verify::VerifyResult;
 

@@ -17,7 +17,7 @@ use engine::{TopicId, TopicPartition};
 use futures_util::future::{BoxFuture, join_all, ready};
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use wire::write_txn_markers::request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use wire::{ErrorCode, Str, TaggedFields, WriteTxnMarkersRequest};
+use wire::{ErrorCode, Str, Tag, TaggedFields, WriteTxnMarkersRequest};
 
 use super::TransactionManager;
 use super::WRITE_TIMEOUT;
@@ -31,10 +31,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The number of failed attempts after which one warning is logged.
 const WARN_AT_ATTEMPT: u64 = 60;
-/// The tagged field of a request's topic with [`MarkerTarget::topic_id`].
-const TOPIC_ID_TAG: u32 = 10_000;
-/// The tagged field that stands for [`MarkerTarget::is_former`].
-const FORMER_TAG: u32 = 10_001;
 
 /// A partition that gets a marker.
 #[derive(Clone)]
@@ -48,23 +44,21 @@ pub(crate) struct MarkerTarget {
 
 impl MarkerTarget {
     pub(crate) fn from_request(topic: &WritableTxnMarkerTopic, index: i32) -> Self {
-        let field = |tag| topic.unknown.as_slice().iter().find(|it| it.tag == tag);
+        let topic_id = topic.unknown.get(Tag::MarkerTopicId).and_then(|it| it[..].try_into().ok());
         Self {
             partition: TopicPartition::new(&*topic.name, index),
-            topic_id: field(TOPIC_ID_TAG)
-                .and_then(|it| (*it.bytes).try_into().ok())
-                .map(wire::Uuid),
-            is_former: field(FORMER_TAG).is_some(),
+            topic_id: topic_id.map(wire::Uuid),
+            is_former: topic.unknown.has(Tag::MarkerFormerTopic),
         }
     }
 
     fn to_request(&self) -> WritableTxnMarkerTopic {
         let mut unknown = TaggedFields::default();
         if let Some(id) = self.topic_id {
-            unknown.push(TOPIC_ID_TAG, Bytes::copy_from_slice(&id.0));
+            unknown.add(Tag::MarkerTopicId, Bytes::copy_from_slice(&id.0));
         }
         if self.is_former {
-            unknown.push(FORMER_TAG, Bytes::new());
+            unknown.add(Tag::MarkerFormerTopic, Bytes::new());
         }
         WritableTxnMarkerTopic {
             name: Str::from(&*self.partition.topic),

@@ -13,6 +13,7 @@
 //! | Record batches | [`record`] |
 //! | API keys and versions | [`ApiKey`] |
 //! | Error codes | [`ErrorCode`] |
+//! | Klamm's own operations and tagged fields | [`private`] |
 
 #![expect(
     clippy::disallowed_macros,
@@ -29,6 +30,7 @@ mod message;
 pub mod mirror;
 mod named_enum;
 pub mod ownership;
+pub mod private;
 pub mod queue;
 pub mod record;
 mod trace;
@@ -40,5 +42,6 @@ pub use codec::{DecodeError, EncodeError, Reader, Records, Segments, Str, Tagged
 pub use error_code::ErrorCode;
 pub use generated::*;
 pub use message::{Message, Request, Response};
+pub use private::Tag;
 pub use trace::TraceContext;
 pub use uuid::Uuid;

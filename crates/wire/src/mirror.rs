@@ -1,6 +1,6 @@
 //! The definition and the states of a mirror, as Klamm's private APIs carry them.
 
-use crate::named_enum::named_enum;
+use crate::named_enum::{named_enum, numbered_enum};
 
 named_enum! {
     /// The state of a mirror. Its topics are read-only until they are promoted.
@@ -171,41 +171,25 @@ pub enum SourceSettings {
     Failed(String),
 }
 
-/// The operation of an AlterMirror request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MirrorOperation {
-    /// Creates a mirror that does not exist.
-    Create = 0,
-    /// Creates a mirror or replaces its definition.
-    Apply = 1,
-    /// Changes the state.
-    SetState = 2,
-    /// Deletes the mirror and keeps its topics.
-    Delete = 3,
-    /// Checks the stopped partitions again.
-    Retry = 4,
-    /// Lets stopped partitions continue, at the cost of records.
-    Repair = 5,
-    /// Describes what [`Self::Repair`] would do.
-    PreviewRepair = 6,
-    /// Cuts over chosen topics and groups. Without any, withdraws that request.
-    CutOverPart = 7,
-}
-
-impl MirrorOperation {
-    /// Returns the operation with this code.
-    pub fn from_code(code: i8) -> Option<Self> {
-        let all = [
-            Self::Create,
-            Self::Apply,
-            Self::SetState,
-            Self::Delete,
-            Self::Retry,
-            Self::Repair,
-            Self::PreviewRepair,
-            Self::CutOverPart,
-        ];
-        all.into_iter().find(|it| *it as i8 == code)
+numbered_enum! {
+    /// The operation of an AlterMirror request.
+    MirrorOperation {
+        /// Creates a mirror that does not exist.
+        Create = 0,
+        /// Creates a mirror or replaces its definition.
+        Apply = 1,
+        /// Changes the state.
+        SetState = 2,
+        /// Deletes the mirror and keeps its topics.
+        Delete = 3,
+        /// Checks the stopped partitions again.
+        Retry = 4,
+        /// Lets stopped partitions continue, at the cost of records.
+        Repair = 5,
+        /// Describes what [`Self::Repair`] would do.
+        PreviewRepair = 6,
+        /// Cuts over chosen topics and groups. Without any, withdraws that request.
+        CutOverPart = 7,
     }
 }
 

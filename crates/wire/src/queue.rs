@@ -1,25 +1,8 @@
-//! Klamm's tagged fields in the share group APIs (ADR 0046). Other brokers ignore them, and a
-//! response to a client has one only if the request asked for it.
-
-use bytes::Bytes;
+//! The contents of Klamm's [tagged fields](crate::Tag) in the share group APIs (ADR 0046). A response
+//! to a client has one only if the request asked for it.
 
 use crate::record::Header;
-use crate::{DecodeError, Reader, TaggedFields, Uuid, Writer};
-
-/// Asks for [`JobCounts`] in DescribeShareGroupOffsets and ReadShareGroupState, and carries them
-/// for each partition of the response.
-pub const JOBS_TAG: u32 = 10_001;
-/// Carries a partition's [`JobTotals`] in ReadShareGroupState and WriteShareGroupState.
-pub const TOTALS_TAG: u32 = 10_002;
-/// Limits AlterShareGroupOffsets to partitions without a start offset. The group may have members.
-/// In each partition, it carries the log's end.
-pub const INITIALIZE_TAG: u32 = 10_003;
-/// In a ShareAcknowledge that closes a session: the member could not try its remaining records.
-pub const UNTRIED_TAG: u32 = 10_004;
-/// Lists the member's [`CachedBatch`]es in a ShareFetch.
-pub const CACHED_BATCHES_TAG: u32 = 10_005;
-/// Asks for a topic's [`Lineage`] in DescribeConfigs, and carries it.
-pub const LINEAGE_TAG: u32 = 10_006;
+use crate::{DecodeError, Reader, Uuid, Writer};
 
 /// The group setting with the topics that a queue was declared for.
 pub const TOPICS_SETTING: &str = "klamm.share.topics";
@@ -29,35 +12,6 @@ pub const REDRIVE_PREFIX: &str = "klamm-redrive:";
 /// Whether a group holds a page of a redrive's progress. Its offsets are no positions.
 pub fn is_redrive_page(group: &str) -> bool {
     group.strip_prefix(REDRIVE_PREFIX).is_some_and(|rest| rest.split(':').count() == 3)
-}
-
-/// Returns tagged fields with one entry, whose content `write` provides.
-pub fn tagged(tag: u32, write: impl FnOnce(&mut Writer)) -> TaggedFields {
-    let mut content = Writer::new();
-    write(&mut content);
-    let mut fields = TaggedFields::default();
-    fields.push(tag, content.into_bytes());
-    fields
-}
-
-/// Returns tagged fields with one empty entry.
-pub fn flag(tag: u32) -> TaggedFields {
-    tagged(tag, |_| {})
-}
-
-/// Whether the field is present.
-pub fn has_tag(fields: &TaggedFields, tag: u32) -> bool {
-    fields.as_slice().iter().any(|it| it.tag == tag)
-}
-
-/// Decodes a field if it is present. Later versions may append to its content.
-pub fn read_tag<T>(
-    fields: &TaggedFields,
-    tag: u32,
-    read: impl FnOnce(&mut Reader) -> Result<T, DecodeError>,
-) -> Result<Option<T>, DecodeError> {
-    let field = fields.as_slice().iter().find(|it| it.tag == tag);
-    field.map(|it| read(&mut Reader::new(Bytes::clone(&it.bytes)))).transpose()
 }
 
 /// Jobs that ended without a result or a dead letter.

@@ -4,10 +4,8 @@
 
 use bytes::{Buf, BufMut};
 
-use crate::TaggedFields;
+use crate::{Tag, TaggedFields};
 
-/// The field's tag, far above Kafka's tags, which start at 0.
-const TAG: u32 = 10_000;
 /// The sampled bit of the trace flags.
 const SAMPLED: u8 = 1;
 
@@ -27,7 +25,7 @@ impl TraceContext {
     /// Reads the context from a header's tagged fields. A truncated context is treated as absent
     /// and does not fail the request.
     pub(crate) fn read(fields: &TaggedFields) -> Option<Self> {
-        let mut bytes = &*fields.as_slice().iter().find(|field| field.tag == TAG)?.bytes;
+        let mut bytes = &fields.get(Tag::TraceContext)?[..];
         Some(Self {
             trace_id: bytes.try_get_u128().ok()?,
             span_id: bytes.try_get_u64().ok()?,
@@ -40,7 +38,7 @@ impl TraceContext {
         bytes.put_u128(self.trace_id);
         bytes.put_u64(self.span_id);
         bytes.put_u8(if self.is_sampled { SAMPLED } else { 0 });
-        fields.push(TAG, bytes.into());
+        fields.add(Tag::TraceContext, bytes.into());
     }
 }
 
@@ -52,7 +50,7 @@ mod tests {
     fn truncated_context_is_absent_and_trailing_bytes_are_ignored() {
         for length in 0..40 {
             let mut fields = TaggedFields::EMPTY;
-            fields.push(TAG, vec![1; length].into());
+            fields.add(Tag::TraceContext, vec![1; length].into());
             assert_eq!(TraceContext::read(&fields).is_some(), length >= 25, "{length}");
         }
     }

@@ -1,6 +1,8 @@
 //! Authorization rules for the APIs that act on the cluster.
 
 use wire::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs};
+use wire::private::tier::TierOperation;
+use wire::private::{BalanceOperation, LeaseOperation};
 
 use super::{AuthorizationResult, CLUSTER_DENIED, Rule, map_to_vec, require};
 use crate::api::context::RequestContext;
@@ -128,11 +130,10 @@ impl_cluster_rule! {
     DrainBrokerRequest: |_| Alter;
     CordonBrokerRequest: |_| Alter;
     ForgetBrokerRequest: |_| Alter;
-    // These requests have an operation code. The codes tested here are read-only and need only
-    // Describe.
-    DisruptionLeaseRequest: |it| if it.operation == 3 { Describe } else { Alter };
-    BalanceClusterRequest: |it| if it.operation == 0 { Describe } else { Alter };
-    TendTierRequest: |it| if matches!(it.operation, 3..=6) { Describe } else { Alter };
+    // An unknown operation needs Alter.
+    DisruptionLeaseRequest: |it| if it.operation == LeaseOperation::Describe.code() { Describe } else { Alter };
+    BalanceClusterRequest: |it| if it.operation == BalanceOperation::Describe.code() { Describe } else { Alter };
+    TendTierRequest: |it| TierOperation::of(it).map_or(Alter, TierOperation::required_right);
 }
 
 impl Rule for wire::AlterOwnersRequest {

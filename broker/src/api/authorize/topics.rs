@@ -1,6 +1,5 @@
 //! Authorization rules for the APIs that manage topics and configs.
 
-use client::admin::ENCODING_TAG;
 use engine::metadata::{ConfigOperation, Resource};
 use wire::acl::CLUSTER_NAME;
 use wire::acl::Operation::{self, Alter, AlterConfigs, Delete, Describe, DescribeConfigs};
@@ -10,8 +9,7 @@ use wire::create_topics::response::CreatableTopicResult;
 use wire::delete_topics::response::DeletableTopicResult;
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::DescribeConfigsResult;
-use wire::queue::{flag, has_tag};
-use wire::{ErrorCode, Str, Uuid};
+use wire::{ErrorCode, Str, Tag, TaggedFields, Uuid};
 
 use super::{
     AuthorizationResult, Rule, TOPIC_DENIED, amend, denied_code, map_to_vec, remove_denied,
@@ -138,7 +136,7 @@ const ENCODING_SETTINGS: [&str; 4] = [
 ];
 
 fn asks_for_encoding(resource: &DescribeConfigsResource) -> bool {
-    resource.resource_type == Resource::TOPIC && has_tag(&resource.unknown, ENCODING_TAG)
+    resource.resource_type == Resource::TOPIC && resource.unknown.has(Tag::Encoding)
 }
 
 impl Rule for wire::DescribeConfigsRequest {
@@ -146,7 +144,7 @@ impl Rule for wire::DescribeConfigsRequest {
         for resource in self.resources.iter_mut().filter(|it| asks_for_encoding(it)) {
             resource.configuration_keys = Some(ENCODING_SETTINGS.map(Str::from_static).into());
             // Other tagged fields ask for what needs DescribeConfigs.
-            resource.unknown = flag(ENCODING_TAG);
+            resource.unknown = TaggedFields::flag(Tag::Encoding);
         }
         let denied = remove_denied(&mut self.resources, |it| {
             if asks_for_encoding(it) && ctx.would_allow(Describe, Topic, &it.resource_name) {

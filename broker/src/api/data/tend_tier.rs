@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::tier::ManifestPointer;
+use wire::private::tier::{LastError, Removed, TierOperation, TierStatus, VerifiedSegment};
 use wire::{ErrorCode, Str, TendTierRequest, TendTierResponse};
 
 use super::super::context::RequestContext;
@@ -19,16 +20,6 @@ use crate::replica_manager::ReclaimAction;
 use crate::shard::Shard;
 use crate::tier::{self, RemoteReadError, RestoreReport, VerifyResult};
 
-const VERIFY: i8 = 0;
-const CLEAN_ORPHANS: i8 = 1;
-const CLEAN_DELETED_TOPICS: i8 = 2;
-const LAST_ERROR: i8 = 3;
-const CACHE_ERROR: i8 = 4;
-const BROKER_STATUS: i8 = 5;
-const RESTORE_STATUS: i8 = 6;
-const CHECK_RESTORE: i8 = 7;
-/// The maximum number of problems that a response lists.
-const PROBLEMS_MAX: usize = 20;
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The reason why an operation failed.
@@ -50,35 +41,52 @@ impl From<RemoteReadError> for OperationError {
 }
 
 pub(crate) async fn handle(ctx: RequestContext, request: TendTierRequest) -> TendTierResponse {
-    let id = PartitionId { topic: request.topic_id, index: request.partition_index };
-    let result = match request.operation {
-        CLEAN_DELETED_TOPICS | RESTORE_STATUS | CHECK_RESTORE
-            if !ctx.node().leadership().is_active =>
-        {
+    let result = match TierOperation::of(&request) {
+        Ok(operation) if operation.is_for_controller() && !ctx.node().leadership().is_active => {
             forward(&ctx, request).await
         }
-        VERIFY => verify(&ctx, id, request.from_offset).await,
-        CLEAN_ORPHANS => clean_orphans(&ctx, id).await,
-        CLEAN_DELETED_TOPICS => clean_deleted_topics(&ctx).await,
-        LAST_ERROR => Ok(status_response(ctx.tiers().last_error())),
-        CACHE_ERROR => Ok(status_response(ctx.tiers().disk_cache_error())),
-        tier::UPLOAD_NOW | tier::UPLOAD_FIRST => upload_now(&ctx, id, request).await,
-        tier::PROBE_COPIES => probe_copies(&ctx, id).await,
-        tier::DEFAULT_RETENTION => {
-            Ok(status_response(Some(tier::DefaultRetention::of(&ctx.state()).to_string())))
-        }
-        BROKER_STATUS => Ok(broker_status(&ctx).await),
-        RESTORE_STATUS => Ok(restore_response(ctx.tiers().restore_report(ctx.node()))),
-        CHECK_RESTORE => check_restore(&ctx).await,
-        other => {
-            let message = format!("unknown operation {other}");
-            Err(OperationError { code: ErrorCode::InvalidRequest, message })
+        Ok(operation) => run(&ctx, operation).await,
+        Err(unknown) => {
+            Err(OperationError { code: ErrorCode::InvalidRequest, message: unknown.to_string() })
         }
     };
     result.unwrap_or_else(|OperationError { code, message }| TendTierResponse {
         error_code: error_number(code),
         error_message: Some(Str::from(message)),
         ..Default::default()
+    })
+}
+
+async fn run(
+    ctx: &RequestContext,
+    operation: TierOperation,
+) -> Result<TendTierResponse, OperationError> {
+    let done = TendTierResponse::default;
+    Ok(match operation {
+        TierOperation::Verify(partition, from) => {
+            verify(ctx, partition.into(), from).await?.map_or_else(done, Into::into)
+        }
+        TierOperation::CleanOrphans(partition) => {
+            clean_orphans(ctx, partition.into()).await?.into()
+        }
+        TierOperation::CleanPurgedTopics => clean_purged_topics(ctx).await?.into(),
+        TierOperation::BucketError => LastError(ctx.tiers().last_error()).into(),
+        TierOperation::CacheError => LastError(ctx.tiers().disk_cache_error()).into(),
+        TierOperation::BrokerStatus => broker_status(ctx).await.into(),
+        TierOperation::RestoreStatus => {
+            restore_status(ctx.tiers().restore_report(ctx.node())).into()
+        }
+        TierOperation::CheckRestore => check_restore(ctx).await?.into(),
+        TierOperation::UploadNow(partition, end) | TierOperation::UploadFirst(partition, end) => {
+            let delays_writes = matches!(operation, TierOperation::UploadFirst(..));
+            upload_now(ctx, partition.into(), end, delays_writes).await?;
+            done()
+        }
+        TierOperation::ProbeCopies(partition) => {
+            probe_copies(ctx, partition.into()).await?;
+            done()
+        }
+        TierOperation::DefaultRetention => tier::default_retention(&ctx.state()).into(),
     })
 }
 
@@ -100,35 +108,22 @@ async fn forward(
     })
 }
 
-fn status_response(error: Option<String>) -> TendTierResponse {
-    TendTierResponse { damage: error.map(Str::from), ..Default::default() }
+fn restore_status(report: Option<RestoreReport>) -> TierStatus {
+    report.map(|it| TierStatus::new(it.problems, it.metadata_ms)).unwrap_or_default()
 }
 
-fn problems_response(problems: Vec<String>, uploaded_until_ms: Option<i64>) -> TendTierResponse {
-    TendTierResponse {
-        problem_count: i32::try_from(problems.len()).unwrap_or(i32::MAX),
-        problems: problems.into_iter().take(PROBLEMS_MAX).map(Str::from).collect(),
-        uploaded_until_ms: uploaded_until_ms.unwrap_or(-1),
-        ..Default::default()
-    }
-}
-
-fn restore_response(report: Option<RestoreReport>) -> TendTierResponse {
-    report.map(|it| problems_response(it.problems, it.metadata_ms)).unwrap_or_default()
-}
-
-async fn check_restore(ctx: &RequestContext) -> Result<TendTierResponse, OperationError> {
+async fn check_restore(ctx: &RequestContext) -> Result<TierStatus, OperationError> {
     let report = ctx.tiers().check_restore(Arc::clone(&ctx.replicas().node)).await;
     // A check that was not run must not look like a cluster with nothing to restore.
     if !ctx.node().leadership().is_active {
         return Err(ErrorCode::NotController.into());
     }
-    Ok(restore_response(report))
+    Ok(restore_status(report))
 }
 
-async fn broker_status(ctx: &RequestContext) -> TendTierResponse {
+async fn broker_status(ctx: &RequestContext) -> TierStatus {
     if !ctx.tiers().is_enabled() {
-        return TendTierResponse::default();
+        return TierStatus::default();
     }
     let router = &ctx.replicas().router;
     let mut until_ms = Some(i64::MAX);
@@ -143,81 +138,72 @@ async fn broker_status(ctx: &RequestContext) -> TendTierResponse {
         // A shard that has stopped makes the time unknown.
         until_ms = until_ms.min(of_shard.await);
     }
-    let damage = ctx.tiers().damage_summary().map(Str::from);
-    TendTierResponse { damage, ..problems_response(ctx.tiers().object_errors(), until_ms) }
+    let damage = ctx.tiers().damage_summary();
+    TierStatus { damage, ..TierStatus::new(ctx.tiers().object_errors(), until_ms) }
 }
 
 async fn verify(
     ctx: &RequestContext,
     id: PartitionId,
     from: i64,
-) -> Result<TendTierResponse, OperationError> {
+) -> Result<Option<VerifiedSegment>, OperationError> {
     let Some(pointer) = manifest_pointer(ctx, id).await? else {
-        return Ok(TendTierResponse::default());
+        return Ok(None);
     };
     let Some(verified) = ctx.tiers().verify(id, pointer, from).await? else {
-        return Ok(TendTierResponse::default());
+        return Ok(None);
     };
     let VerifyResult { end, bytes, damage } = verified;
-    Ok(TendTierResponse {
+    Ok(Some(VerifiedSegment {
         next_offset: end,
         bytes: i64::try_from(bytes).unwrap_or(i64::MAX),
-        damage: damage.map(Str::from),
-        ..Default::default()
-    })
+        corruption: damage,
+    }))
 }
 
 /// Starts to upload records, for a follower that is short of disk space.
 async fn upload_now(
     ctx: &RequestContext,
     id: PartitionId,
-    request: TendTierRequest,
-) -> Result<TendTierResponse, OperationError> {
+    end: i64,
+    delays_writes: bool,
+) -> Result<(), OperationError> {
     let upload = move |shard: &Rc<Shard>, _: &PartitionRef| {
-        shard.replicas.reclaim(id, ReclaimAction::Upload(request.from_offset));
-        if request.operation == tier::UPLOAD_FIRST {
+        shard.replicas.reclaim(id, ReclaimAction::Upload(end));
+        if delays_writes {
             shard.replicas.reclaim(id, ReclaimAction::DelayWrites);
         }
     };
-    on_leader(ctx, id, upload).await?;
-    Ok(TendTierResponse::default())
+    on_leader(ctx, id, upload).await
 }
 
-async fn probe_copies(
-    ctx: &RequestContext,
-    id: PartitionId,
-) -> Result<TendTierResponse, OperationError> {
-    on_leader(ctx, id, move |shard, _| shard.remote_log.tiers.suspect_partition(id)).await?;
-    Ok(TendTierResponse::default())
+async fn probe_copies(ctx: &RequestContext, id: PartitionId) -> Result<(), OperationError> {
+    on_leader(ctx, id, move |shard, _| shard.remote_log.tiers.suspect_partition(id)).await
 }
 
-async fn clean_orphans(
-    ctx: &RequestContext,
-    id: PartitionId,
-) -> Result<TendTierResponse, OperationError> {
+async fn clean_orphans(ctx: &RequestContext, id: PartitionId) -> Result<Removed, OperationError> {
     let request_cleanup = |shard: &Rc<Shard>, partition: &PartitionRef| {
         let is_tiered = partition.borrow().settings().is_tiered();
         is_tiered.then(|| tier::request_orphan_cleanup(&shard.remote_log, partition))
     };
     let Some(reply_rx) = on_leader(ctx, id, request_cleanup).await? else {
-        return Ok(cleanup_response(0));
+        return Ok(removed(0));
     };
     match reply_rx.await {
-        Ok(Ok(count)) => Ok(cleanup_response(count)),
+        Ok(Ok(count)) => Ok(removed(count)),
         Ok(Err(message)) => Err(OperationError { code: ErrorCode::KafkaStorageError, message }),
         // Leadership has moved to another broker.
         Err(_) => Err(ErrorCode::NotLeaderOrFollower.into()),
     }
 }
 
-async fn clean_deleted_topics(ctx: &RequestContext) -> Result<TendTierResponse, OperationError> {
+async fn clean_purged_topics(ctx: &RequestContext) -> Result<Removed, OperationError> {
     let count = ctx.tiers().collect_now(ctx.controller()).await.map_err(RemoteReadError::Bucket)?;
-    Ok(cleanup_response(count))
+    Ok(removed(count))
 }
 
-fn cleanup_response(count: usize) -> TendTierResponse {
-    let removed = i32::try_from(count).unwrap_or(i32::MAX);
-    TendTierResponse { removed, ..Default::default() }
+fn removed(count: usize) -> Removed {
+    Removed(i32::try_from(count).unwrap_or(i32::MAX))
 }
 
 /// Returns the pointer to the manifest (the list of remote segments) of a partition that this

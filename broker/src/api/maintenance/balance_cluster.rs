@@ -8,6 +8,7 @@ use engine::metadata::Controller;
 use engine::metadata::balance::{BalanceBlocker, Plan};
 use engine::{BrokerId, TopicId};
 use wire::balance_cluster::response::{BrokerLoad, PlannedLeader, PlannedMove};
+use wire::private::BalanceOperation;
 use wire::{BalanceClusterRequest, BalanceClusterResponse, ErrorCode, Str};
 use world::tasks::{Pool, blocking};
 
@@ -16,11 +17,6 @@ use super::super::{error_message, error_number};
 use crate::controller::measure_loads;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
-
-/// The operation codes of the request.
-const DESCRIBE: i8 = 0;
-const START: i8 = 1;
-const STOP: i8 = 2;
 
 /// The maximum number of moves in a response. The rest are planned once these are done.
 const MOVES_MAX: usize = 10_000;
@@ -34,14 +30,11 @@ pub(crate) async fn handle(
         error_message: error_message(&reason),
         ..Default::default()
     };
-    let should_run = match request.operation {
-        DESCRIBE => None,
-        START => Some(true),
-        STOP => Some(false),
-        other => {
-            let reason = format!("unknown operation {other}");
-            return error_response(ErrorCode::InvalidRequest, &reason);
-        }
+    let should_run = match BalanceOperation::from_code(request.operation) {
+        Ok(BalanceOperation::Describe) => None,
+        Ok(BalanceOperation::Start) => Some(true),
+        Ok(BalanceOperation::Stop) => Some(false),
+        Err(unknown) => return error_response(ErrorCode::InvalidRequest, &unknown),
     };
     if let Some(should_run) = should_run {
         let request = move |c: &Controller<'_>| c.balancer().request_balance(should_run);

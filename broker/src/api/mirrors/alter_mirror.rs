@@ -66,7 +66,7 @@ fn parse(ctx: &RequestContext, request: &AlterMirrorRequest) -> Result<AlterMirr
     let state = request.state.as_deref().map(|it| MirrorState::parse(it).ok_or("unknown state"));
     Ok(AlterMirror {
         name: (*request.name).into(),
-        operation: MirrorOperation::from_code(request.operation).ok_or("unknown operation")?,
+        operation: MirrorOperation::from_code(request.operation).or(Err("unknown operation"))?,
         spec: MirrorSpec::from_settings(settings)
             .map_err(|key| format!("unknown or invalid mirror setting {key:?}"))?,
         state: state.transpose()?,

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::credentials::STATIC_USER_TAG;
 use wire::describe_user_scram_credentials::response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
 use wire::{
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ErrorCode, Str,
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ErrorCode, Str, Tag,
 };
 
 use crate::api::context::RequestContext;
@@ -51,7 +50,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
         if let Some(warning) = ctx.node().security.describe_static_user(user) {
-            result.unknown.push(STATIC_USER_TAG, warning.into());
+            result.unknown.add(Tag::StaticUser, warning.into());
         }
         result
     });

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use client::admin::{ENCODING_TAG, MIRRORED_TAG};
-use client::mirror_source::FORMER_LINK_TAG;
 use config::{ConfigDescription, Settings};
 use engine::metadata::{Resource, check_topic_name};
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use wire::queue::{LINEAGE_TAG, Lineage, has_tag, tagged};
-use wire::{DescribeConfigsRequest, DescribeConfigsResponse, ErrorCode, Message as _, Str};
+use wire::queue::Lineage;
+use wire::{
+    DescribeConfigsRequest, DescribeConfigsResponse, ErrorCode, Message as _, Str, Tag,
+    TaggedFields,
+};
 
 use super::super::context::RequestContext;
 use super::super::error_number;
@@ -52,7 +53,7 @@ pub(crate) async fn handle(
                     settings.into_iter().map(|it| describe_setting(it, options)).collect();
                 // Earlier versions have no tagged fields.
                 if ctx.version >= DescribeConfigsResponse::FLEXIBLE_FROM
-                    && !has_tag(&requested.unknown, ENCODING_TAG)
+                    && !requested.unknown.has(Tag::Encoding)
                 {
                     mark_mirrored(&state, &requested, &mut settings);
                 }
@@ -92,10 +93,10 @@ fn describe(
 }
 
 /// Tells a mirror in the other direction, if it asks, where this cluster's copy of a topic ended.
-fn former_link(state: &State, requested: &DescribeConfigsResource) -> wire::TaggedFields {
-    let mut fields = wire::TaggedFields::default();
+fn former_link(state: &State, requested: &DescribeConfigsResource) -> TaggedFields {
+    let mut fields = TaggedFields::default();
     if requested.resource_type == Resource::TOPIC
-        && requested.unknown.as_slice().iter().any(|field| field.tag == FORMER_LINK_TAG)
+        && requested.unknown.has(Tag::FormerLink)
         && let Some(topic) = state.image.topic(&requested.resource_name)
         && let Some(stored) = &topic.link
     {
@@ -104,14 +105,14 @@ fn former_link(state: &State, requested: &DescribeConfigsResource) -> wire::Tagg
         let mut record = Vec::new();
         engine::metadata::Record::MirrorLink { topic_id: topic.id, link: Some(link.into()) }
             .encode(&mut record);
-        fields.push(FORMER_LINK_TAG, record.into());
+        fields.add(Tag::FormerLink, record.into());
     }
     fields
 }
 
 /// Tells a redrive, if it asks, what else dead letters may call a topic, and where it has lost records.
-fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<wire::TaggedFields> {
-    if requested.resource_type != Resource::TOPIC || !has_tag(&requested.unknown, LINEAGE_TAG) {
+fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<TaggedFields> {
+    if requested.resource_type != Resource::TOPIC || !requested.unknown.has(Tag::Lineage) {
         return None;
     }
     let topic = state.image.topic(&requested.resource_name)?;
@@ -140,7 +141,7 @@ fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<wire::T
             *end = link.history.diverged_at.get(&index).map_or(*end, |at| *at.min(end));
         }
     }
-    Some(tagged(LINEAGE_TAG, |w| lineage.write(w)))
+    Some(TaggedFields::with(Tag::Lineage, |w| lineage.write(w)))
 }
 
 /// Lets the operator tell a mirror's settings from drift.
@@ -165,7 +166,7 @@ fn mark_mirrored(
             .get(&*setting.name)
             .is_some_and(|it| overrides.get(&*setting.name) == Some(it))
         {
-            setting.unknown.push(MIRRORED_TAG, bytes::Bytes::new());
+            setting.unknown.add(Tag::Mirrored, bytes::Bytes::new());
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Handles AlterShareGroupOffsets (API key 91): sets start offsets of an empty group, and discards
-//! its in-flight state. With [`INITIALIZE_TAG`], it sets only those that are missing.
+//! its in-flight state. With [`Tag::Initialize`], it sets only those that are missing.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,7 @@ use wire::alter_share_group_offsets::response::{
     AlterShareGroupOffsetsResponseTopic as TopicResponse,
 };
 use wire::ownership::{Change, ObjectKind};
-use wire::queue::{INITIALIZE_TAG, has_tag, read_tag};
-use wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorCode, Uuid};
+use wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorCode, Tag, Uuid};
 
 use super::into_response_fields;
 use crate::api::context::RequestContext;
@@ -62,7 +61,7 @@ pub(crate) async fn handle(
             ..Default::default()
         });
     }
-    let initializes = has_tag(&request.unknown, INITIALIZE_TAG);
+    let initializes = request.unknown.has(Tag::Initialize);
     let result = ctx.groups().share_step(&request.group_id, move |step| match initializes {
         true => step.initialize_offsets(offsets),
         false => {
@@ -76,6 +75,6 @@ pub(crate) async fn handle(
 
 fn start_of(partition: &PartitionRequest) -> Result<InitialStart, ShareError> {
     let offset = partition.start_offset;
-    let log_end = read_tag(&partition.unknown, INITIALIZE_TAG, wire::Reader::i64)?;
+    let log_end = partition.unknown.read(Tag::Initialize, wire::Reader::i64)?;
     Ok(InitialStart { offset, log_end: log_end.unwrap_or(offset) })
 }

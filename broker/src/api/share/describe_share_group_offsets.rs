@@ -1,9 +1,8 @@
 //! Handles DescribeShareGroupOffsets (API key 90): returns start offsets, and the lag (KIP-1226) if
-//! the leader can be reached. With [`JOBS_TAG`], it also counts the jobs by state.
+//! the leader can be reached. With [`Tag::Jobs`], it also counts the jobs by state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::PENDING_DEAD_LETTERS_TAG;
 use engine::Offset;
 use engine::group::Position;
 use engine::share::ShareError;
@@ -17,10 +16,9 @@ use wire::describe_share_group_offsets::response::{
     DescribeShareGroupOffsetsResponseTopic as TopicResponse,
 };
 use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::queue::{JOBS_TAG, has_tag};
 use wire::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ErrorCode,
-    ListOffsetsRequest, Str, Uuid,
+    ListOffsetsRequest, Str, Tag, Uuid,
 };
 
 use super::into_response_fields;
@@ -51,7 +49,7 @@ pub(crate) async fn handle(
 fn dead_letter_tagged_fields(pending_dead_letters: u64) -> wire::TaggedFields {
     let mut fields = wire::TaggedFields::default();
     if pending_dead_letters > 0 {
-        fields.push(PENDING_DEAD_LETTERS_TAG, pending_dead_letters.to_be_bytes().to_vec().into());
+        fields.add(Tag::PendingDeadLetters, pending_dead_letters.to_be_bytes().to_vec().into());
     }
     fields
 }
@@ -62,7 +60,7 @@ async fn describe_with_jobs(
     request: &GroupRequest,
 ) -> Result<(Vec<TopicResponse>, u64), ShareError> {
     let (mut topics, pending) = describe(ctx, request).await?;
-    if has_tag(&request.unknown, JOBS_TAG) {
+    if request.unknown.has(Tag::Jobs) {
         let mut counted = ctx.shard().share.count_group(&request.group_id).await?;
         for topic in &mut topics {
             for partition in topic.partitions.iter_mut().filter(|it| it.error_code == 0) {
@@ -70,7 +68,7 @@ async fn describe_with_jobs(
                 if let Some(counts) = counted.remove(&id).flatten() {
                     let mut content = wire::Writer::new();
                     counts.write(&mut content);
-                    partition.unknown.push(JOBS_TAG, content.into_bytes());
+                    partition.unknown.add(Tag::Jobs, content.into_bytes());
                 }
             }
         }

@@ -1,12 +1,11 @@
 //! Handles ReadShareGroupState (API key 84): a partition leader loads the state snapshot of a share
 //! partition, which fences earlier leaders. The state epoch is used as the snapshot's version.
 //!
-//! With [`JOBS_TAG`], the roles are reversed: a coordinator reads a leader's job counts.
+//! With [`Tag::Jobs`], the roles are reversed: a coordinator reads a leader's job counts.
 
 use engine::LeaderEpoch;
-use wire::queue::{JOBS_TAG, TOTALS_TAG, has_tag, read_tag, tagged};
 use wire::read_share_group_state::response::{PartitionResult, ReadStateResult, StateBatch};
-use wire::{ErrorCode, ReadShareGroupStateRequest, ReadShareGroupStateResponse};
+use wire::{ErrorCode, ReadShareGroupStateRequest, ReadShareGroupStateResponse, Tag, TaggedFields};
 
 use super::into_response_fields;
 use crate::api::context::RequestContext;
@@ -18,7 +17,7 @@ pub(crate) async fn handle(
     request: ReadShareGroupStateRequest,
 ) -> ReadShareGroupStateResponse {
     let (is_broker, mut results) = (ctx.is_broker(), Vec::new());
-    if is_broker && has_tag(&request.unknown, JOBS_TAG) {
+    if is_broker && request.unknown.has(Tag::Jobs) {
         return count_jobs(&ctx, &request).await;
     }
     for topic in request.topics {
@@ -50,7 +49,7 @@ pub(crate) async fn handle(
                 state_epoch,
                 start_offset: snapshot.start().unwrap_or(-1),
                 state_batches: batches.collect(),
-                unknown: tagged(TOTALS_TAG, |w| snapshot.totals.write(w)),
+                unknown: TaggedFields::with(Tag::JobTotals, |w| snapshot.totals.write(w)),
             });
         }
         results.push(result);
@@ -66,7 +65,7 @@ async fn count_jobs(
     let mut partitions = Vec::new();
     for topic in &request.topics {
         for it in &topic.partitions {
-            if let Ok(Some(Some(stored))) = read_tag(&it.unknown, JOBS_TAG, StoredState::read) {
+            if let Ok(Some(Some(stored))) = it.unknown.read(Tag::Jobs, StoredState::read) {
                 partitions
                     .push((PartitionId { topic: topic.topic_id, index: it.partition }, stored));
             }
@@ -74,7 +73,7 @@ async fn count_jobs(
     }
     let counted = ctx.shard().share.count_led(&request.group_id, partitions).await;
     let results = counted.into_iter().filter_map(|(id, counts)| {
-        let unknown = counts.map(|it| tagged(JOBS_TAG, |w| it.write(w)))?;
+        let unknown = counts.map(|it| TaggedFields::with(Tag::Jobs, |w| it.write(w)))?;
         let partitions =
             vec![PartitionResult { partition: id.index, unknown, ..Default::default() }];
         Some(ReadStateResult { topic_id: id.topic, partitions, ..Default::default() })

@@ -1,11 +1,10 @@
 //! Handles ShareAcknowledge (API key 79): accepts, releases, rejects or renews acquired records.
 
 use engine::share::{Acknowledgements, CLOSE_EPOCH, SessionEnd, ShareError};
-use wire::queue::{UNTRIED_TAG, has_tag};
 use wire::share_acknowledge::response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
-use wire::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use wire::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Tag};
 
 use super::{into_response_fields, session};
 use crate::api::context::RequestContext;
@@ -44,7 +43,7 @@ async fn acknowledge(
     });
     let applied = session::acknowledge(ctx, &key, acks).await;
     if request.share_session_epoch == CLOSE_EPOCH {
-        let is_untried = has_tag(&request.unknown, UNTRIED_TAG);
+        let is_untried = request.unknown.has(Tag::Untried);
         session::close(
             ctx,
             &key,

@@ -13,12 +13,12 @@ use engine::share::{
     SessionKey, ShareError,
 };
 use tokio::sync::oneshot;
-use wire::queue::{CACHED_BATCHES_TAG, CachedBatch, read_tag};
+use wire::queue::CachedBatch;
 use wire::share_fetch::request::FetchPartition;
 use wire::share_fetch::response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use wire::{ErrorCode, Message, Reader, ShareFetchRequest, ShareFetchResponse};
+use wire::{ErrorCode, Message, Reader, ShareFetchRequest, ShareFetchResponse, Tag};
 use world::tasks::{PeriodicYield, spawn_local};
 
 use super::into_response_fields;
@@ -79,7 +79,7 @@ impl Fetch<'_> {
             request.group_id.as_ref(),
             request.member_id.as_ref(),
         )?;
-        let cached = read_tag(&request.unknown, CACHED_BATCHES_TAG, CachedBatch::read_all)?;
+        let cached = request.unknown.read(Tag::CachedBatches, CachedBatch::read_all)?;
         let partitions = self.update_session(&key)?;
         let acks = self.requested().map(|(key, partition)| {
             let batches = partition

@@ -2,10 +2,10 @@
 //! share partition. The state epoch is used as the snapshot's version.
 
 use engine::share::{ShareError, Snapshot};
-use wire::queue::{JobTotals, TOTALS_TAG, read_tag};
+use wire::queue::JobTotals;
 use wire::write_share_group_state::request::PartitionData;
 use wire::write_share_group_state::response::{PartitionResult, WriteStateResult};
-use wire::{ErrorCode, WriteShareGroupStateRequest, WriteShareGroupStateResponse};
+use wire::{ErrorCode, Tag, WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
 use super::into_response_fields;
 use crate::api::context::RequestContext;
@@ -48,7 +48,7 @@ fn snapshot_of(partition: &PartitionData) -> Result<Snapshot, ShareError> {
         batches.map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
     let mut snapshot = Snapshot::from_rows(rows)
         .ok_or_else(|| ShareError::invalid("inconsistent state batches"))?;
-    if let Some(totals) = read_tag(&partition.unknown, TOTALS_TAG, JobTotals::read)? {
+    if let Some(totals) = partition.unknown.read(Tag::JobTotals, JobTotals::read)? {
         snapshot.totals = totals;
     }
     Ok(snapshot)

@@ -4,9 +4,9 @@
 //! A successful unclean election describes its outcome in the error message, which Kafka's clients
 //! ignore.
 
-use client::admin::PREVIEW_UNCLEAN_ELECTION;
 use engine::metadata::{ElectLeaderError, ElectionType, Image, UncleanElectionReply};
 use wire::elect_leaders::response::{PartitionResult, ReplicaElectionResult};
+use wire::private::PREVIEW_UNCLEAN_ELECTION;
 use wire::{ElectLeadersRequest, ElectLeadersResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;

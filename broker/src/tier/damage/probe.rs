@@ -7,7 +7,7 @@ use std::time::Duration;
 use engine::Offset;
 use engine::tier::{ManifestPointer, RemoteSegment};
 use futures_util::{StreamExt, stream};
-use wire::TendTierRequest;
+use wire::private::tier::TierOperation;
 use world::bucket::BucketError;
 
 use super::markers::LISTING_TTL;
@@ -19,8 +19,6 @@ use crate::tier::requests::BucketOperation;
 use crate::tier::verify::describe_placeholder;
 use crate::tier::{RemoteLogManager, RemoteReadError, TieredStorage, key};
 
-/// The TendTier operation that makes a leader probe the segments that it could upload again.
-pub(crate) const PROBE_COPIES: i8 = 9;
 const CONCURRENT_MAX: usize = 16;
 /// Writes may be waiting for the space, so this is much shorter than the timeout of other requests.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,12 +56,7 @@ pub(crate) async fn request_repairs(manager: &RemoteLogManager) {
                 tiers.probe_copies(replicas, id).await;
                 continue;
             }
-            let request = TendTierRequest {
-                operation: PROBE_COPIES,
-                topic_id: id.topic,
-                partition_index: id.index,
-                ..Default::default()
-            };
+            let request = TierOperation::ProbeCopies(id.into()).request();
             let key = ConnectionKey::new(leader, Purpose::Controller);
             if let Err(error) = connections.send(key, &request, REQUEST_TIMEOUT).await {
                 tracing::debug!(leader = leader.0, %error, "cannot ask a leader to repair remote segments");

@@ -14,6 +14,7 @@ use engine::log::reclaim::{self, DiskUsage, ReclaimPlan, TieredLog};
 use engine::metadata::BrokerSpace;
 use engine::{BrokerId, Offset};
 use wire::TendTierRequest;
+use wire::private::tier::{TierOperation, TierPartition};
 use world::tasks::{Pool, blocking};
 
 use super::purge::Purger;
@@ -25,11 +26,6 @@ use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::{ReclaimAction, ReplicaManager};
 use crate::tier::TieredStorage;
 use crate::tier::damage::probe::DeletionCause;
-
-/// The TendTier operation with which a follower asks its leader for an upload.
-pub(crate) const UPLOAD_NOW: i8 = 8;
-/// The same, but the leader also delays the partition's writes for a moment.
-pub(crate) const UPLOAD_FIRST: i8 = 10;
 
 /// The time between plans. Growing logs cause a plan sooner.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -126,11 +122,9 @@ impl Reclaimer {
         }
         if plan.is_upload_urgent {
             let is_throttled = plan.throttle_at.is_some_and(|level| disk.used >= level);
-            self.request_uploads(
-                if is_throttled { UPLOAD_FIRST } else { UPLOAD_NOW },
-                &replicas,
-                &logs,
-            );
+            let upload =
+                if is_throttled { TierOperation::UploadFirst } else { TierOperation::UploadNow };
+            self.request_uploads(upload, &replicas, &logs);
         } else {
             self.progressed_at = self.replicas.now().tick;
         }
@@ -242,7 +236,12 @@ impl Reclaimer {
 
     /// Asks the leaders of the largest backlogs to upload them. A leader with more free space would
     /// otherwise keep its segment open.
-    fn request_uploads(&self, operation: i8, replicas: &[TieredReplica], logs: &[TieredLog]) {
+    fn request_uploads(
+        &self,
+        upload: fn(TierPartition, Offset) -> TierOperation,
+        replicas: &[TieredReplica],
+        logs: &[TieredLog],
+    ) {
         let mut largest_first: Vec<_> = replicas.iter().zip(logs).collect();
         largest_first.sort_by_key(|(_, log)| Reverse(log.closed_bytes));
         let mut requests = BTreeMap::<BrokerId, Vec<TendTierRequest>>::new();
@@ -250,13 +249,7 @@ impl Reclaimer {
             if let Some(leader) = replica.leader.filter(|id| *id != self.replicas.node.id)
                 && let Some(end) = replica.next_upload_end
             {
-                requests.entry(leader).or_default().push(TendTierRequest {
-                    operation,
-                    topic_id: replica.id.topic,
-                    partition_index: replica.id.index,
-                    from_offset: end,
-                    ..Default::default()
-                });
+                requests.entry(leader).or_default().push(upload(replica.id.into(), end).request());
             }
         }
         for (leader, requests) in requests {

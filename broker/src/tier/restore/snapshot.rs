@@ -18,10 +18,11 @@
 use bytes::Bytes;
 use engine::metadata::ClusterIncarnation;
 use engine::tier::ObjectId;
+use wire::private::tier::DefaultRetention;
 use wire::record::batch::crc32c;
 use world::bucket::{BucketError, Condition};
 
-use super::retention::DefaultRetention;
+use super::retention::{check_kept_by, default_retention, default_retention_of_brokers};
 use crate::metadata::State;
 use crate::node::Node;
 use crate::tier::TieredStorage;
@@ -122,7 +123,7 @@ impl TieredStorage {
         state: &State,
     ) -> Result<DefaultRetention, BucketError> {
         if let Some(node) = self.requests.node.get()
-            && let Some(retention) = DefaultRetention::of_brokers(node, state).await
+            && let Some(retention) = default_retention_of_brokers(node, state).await
         {
             return Ok(retention);
         }
@@ -132,7 +133,7 @@ impl TieredStorage {
             // No restore could use that snapshot, and waiting for it would prevent a new one.
             Err(_) => None,
         };
-        Ok(previous.unwrap_or_else(|| DefaultRetention::of(state)))
+        Ok(previous.unwrap_or_else(|| default_retention(state)))
     }
 
     /// Deletes the owner's old snapshots, and sets those of other histories aside.
@@ -332,7 +333,7 @@ impl TieredStorage {
             .map_err(SnapshotError::Unusable)?;
         let restored = snapshot.to_state(node)?;
         if let Some(previous) = snapshot.content.retention.filter(|_| is_full) {
-            previous.check_kept_by(&restored).map_err(SnapshotError::Unusable)?;
+            check_kept_by(previous, &restored).map_err(SnapshotError::Unusable)?;
         }
         Ok((restored, owner))
     }

@@ -6,8 +6,10 @@ use std::fmt;
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::DescribeConfigsResourceResult;
 use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
-use wire::queue::{LINEAGE_TAG, Lineage, flag, read_tag};
-use wire::{DescribeConfigsRequest, ErrorCode, IncrementalAlterConfigsRequest, Str};
+use wire::queue::Lineage;
+use wire::{
+    DescribeConfigsRequest, ErrorCode, IncrementalAlterConfigsRequest, Str, Tag, TaggedFields,
+};
 
 use super::Admin;
 use super::topics::missing_result;
@@ -59,12 +61,6 @@ impl fmt::Display for ConfigResource {
         }
     }
 }
-
-/// Klamm's tagged field on a topic override that a mirror has copied. It is empty.
-pub const MIRRORED_TAG: u32 = 10_000;
-/// Klamm's tagged field on a topic in DescribeConfigs. It is empty. A client that has only Describe
-/// on the topic then gets the settings that say how its records are encoded.
-pub const ENCODING_TAG: u32 = 10_007;
 
 /// A setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,7 +152,7 @@ impl Admin {
         with_documentation: bool,
     ) -> Result<BTreeMap<String, ConfigEntry>, Error> {
         let result =
-            self.describe_resource(resource, with_documentation, wire::TaggedFields::EMPTY).await?;
+            self.describe_resource(resource, with_documentation, TaggedFields::EMPTY).await?;
         Ok(result.configs.into_iter().map(config_entry).collect())
     }
 
@@ -167,30 +163,33 @@ impl Admin {
         topic: &str,
     ) -> Result<BTreeMap<String, ConfigEntry>, Error> {
         let resource = ConfigResource::Topic(topic.into());
-        let result = self.describe_resource(&resource, false, flag(ENCODING_TAG)).await?;
+        let result =
+            self.describe_resource(&resource, false, TaggedFields::flag(Tag::Encoding)).await?;
         Ok(result.configs.into_iter().map(config_entry).collect())
     }
 
     /// Returns a topic's lineage. It is empty if the brokers do not report one.
     pub async fn lineage(&self, topic: &str) -> Result<Lineage, Error> {
         let result = self
-            .describe_resource(&ConfigResource::Topic(topic.into()), false, flag(LINEAGE_TAG))
+            .describe_resource(
+                &ConfigResource::Topic(topic.into()),
+                false,
+                TaggedFields::flag(Tag::Lineage),
+            )
             .await?;
         let malformed = |source| Error::MalformedResponse {
             address: "a broker".to_owned(),
             api: wire::ApiKey::DescribeConfigs,
             source,
         };
-        Ok(read_tag(&result.unknown, LINEAGE_TAG, Lineage::read)
-            .map_err(malformed)?
-            .unwrap_or_default())
+        Ok(result.unknown.read(Tag::Lineage, Lineage::read).map_err(malformed)?.unwrap_or_default())
     }
 
     async fn describe_resource(
         &self,
         resource: &ConfigResource,
         with_documentation: bool,
-        unknown: wire::TaggedFields,
+        unknown: TaggedFields,
     ) -> Result<wire::describe_configs::response::DescribeConfigsResult, Error> {
         let body = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
@@ -327,7 +326,7 @@ pub(crate) fn config_entry(result: DescribeConfigsResourceResult) -> (String, Co
         name: result.name.to_string(),
         value: result.value.map(|value| value.to_string()),
         source: ConfigSource::from_number(result.config_source),
-        is_mirrored: result.unknown.as_slice().iter().any(|it| it.tag == MIRRORED_TAG),
+        is_mirrored: result.unknown.has(Tag::Mirrored),
         is_read_only: result.read_only,
         is_sensitive: result.is_sensitive,
         synonyms: result

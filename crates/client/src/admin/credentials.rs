@@ -5,13 +5,10 @@ use wire::alter_user_scram_credentials::request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use wire::describe_user_scram_credentials::request::UserName;
-use wire::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, ErrorCode};
+use wire::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, ErrorCode, Tag};
 
 use super::Admin;
 use crate::Error;
-
-/// Klamm's tagged field in the description of a user: a warning that a static user has the same name.
-pub const STATIC_USER_TAG: u32 = 10_000;
 
 /// A stored credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,9 +71,8 @@ impl Admin {
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
         let response =
             self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
-        let mut fields = response.results.iter().flat_map(|it| it.unknown.as_slice());
-        let warning = fields.find(|it| it.tag == STATIC_USER_TAG);
-        Ok(warning.map(|it| String::from_utf8_lossy(&it.bytes).into_owned()))
+        let warning = response.results.iter().find_map(|it| it.unknown.get(Tag::StaticUser));
+        Ok(warning.map(|it| String::from_utf8_lossy(it).into_owned()))
     }
 
     /// Creates or replaces a credential.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use wire::private::{BalanceOperation, LeaseOperation};
 use wire::validate_config::request::ConfigToValidate;
 use wire::{
     BalanceClusterRequest, BalanceClusterResponse, CordonBrokerRequest, DescribeBrokersRequest,
@@ -199,11 +200,6 @@ pub struct PlannedLoad {
     pub bytes_per_second: (i64, i64),
 }
 
-const ACQUIRE: i8 = 0;
-const RENEW: i8 = 1;
-const RELEASE: i8 = 2;
-const DESCRIBE: i8 = 3;
-
 impl Admin {
     /// Predicts the impact of restarting these brokers together now.
     ///
@@ -251,7 +247,7 @@ impl Admin {
         ttl: Duration,
     ) -> Result<LeaseDescription, Error> {
         let ttl_ms = i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX);
-        let lease = self.lease_request(ACQUIRE, broker, holder, ttl_ms).await?;
+        let lease = self.lease_request(LeaseOperation::Acquire, broker, holder, ttl_ms).await?;
         Ok(lease.unwrap_or(LeaseDescription { broker, holder: holder.to_owned(), remaining: ttl }))
     }
 
@@ -260,7 +256,7 @@ impl Admin {
     /// # Errors
     /// If `holder` no longer has the lease, or no broker responds.
     pub async fn renew_lease(&self, broker: i32, holder: &str) -> Result<(), Error> {
-        self.lease_request(RENEW, broker, holder, 0).await.map(|_| ())
+        self.lease_request(LeaseOperation::Renew, broker, holder, 0).await.map(|_| ())
     }
 
     /// Releases the lease.
@@ -268,7 +264,7 @@ impl Admin {
     /// # Errors
     /// If `holder` does not have the lease, or no broker responds.
     pub async fn release_lease(&self, broker: i32, holder: &str) -> Result<(), Error> {
-        self.lease_request(RELEASE, broker, holder, 0).await.map(|_| ())
+        self.lease_request(LeaseOperation::Release, broker, holder, 0).await.map(|_| ())
     }
 
     /// Returns the current lease, if one is held.
@@ -276,18 +272,18 @@ impl Admin {
     /// # Errors
     /// If no broker responds.
     pub async fn lease(&self) -> Result<Option<LeaseDescription>, Error> {
-        self.lease_request(DESCRIBE, -1, "", 0).await
+        self.lease_request(LeaseOperation::Describe, -1, "", 0).await
     }
 
     async fn lease_request(
         &self,
-        operation: i8,
+        operation: LeaseOperation,
         broker: i32,
         holder: &str,
         ttl_ms: i64,
     ) -> Result<Option<LeaseDescription>, Error> {
         let body = DisruptionLeaseRequest {
-            operation,
+            operation: operation.code(),
             broker_id: broker,
             holder: holder.into(),
             ttl_ms,
@@ -360,7 +356,7 @@ impl Admin {
     /// # Errors
     /// If no broker responds.
     pub async fn balance_plan(&self) -> Result<BalancePlan, Error> {
-        self.balance_request(0).await
+        self.balance_request(BalanceOperation::Describe).await
     }
 
     /// Runs the balancer until its plan is complete, or with `enable` false, stops it from starting
@@ -369,11 +365,12 @@ impl Admin {
     /// # Errors
     /// If no broker responds.
     pub async fn balance(&self, enable: bool) -> Result<BalancePlan, Error> {
-        self.balance_request(if enable { 1 } else { 2 }).await
+        self.balance_request(if enable { BalanceOperation::Start } else { BalanceOperation::Stop })
+            .await
     }
 
-    async fn balance_request(&self, operation: i8) -> Result<BalancePlan, Error> {
-        let body = BalanceClusterRequest { operation, ..Default::default() };
+    async fn balance_request(&self, operation: BalanceOperation) -> Result<BalancePlan, Error> {
+        let body = BalanceClusterRequest { operation: operation.code(), ..Default::default() };
         self.cluster
             .retry(async || {
                 let response = self.cluster.send_to_any(&body).await?;

@@ -31,7 +31,7 @@ pub mod voters;
 
 pub use acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 pub use brokers::{BrokerDescription, ClusterDescription, LogDirDescription};
-pub use configs::{ConfigEntry, ConfigResource, ConfigSource, ENCODING_TAG, MIRRORED_TAG, Synonym};
+pub use configs::{ConfigEntry, ConfigResource, ConfigSource, Synonym};
 pub use credentials::{CredentialInfo, NewCredential};
 pub use features::{FeatureDescription, UpgradeType};
 pub use group_survey::{REQUESTS_AT_ONCE, SurveyedGroup};
@@ -44,10 +44,8 @@ pub use maintenance::{
 pub use offsets::{CommittedOffset, ListedOffset, OffsetSpec};
 pub use quorum::QuorumDescription;
 pub use quotas::QuotaEntity;
-pub use replicas::{
-    ElectionResults, OngoingReassignment, PREVIEW_UNCLEAN_ELECTION, PartitionResults,
-};
-pub use share::{PENDING_DEAD_LETTERS_TAG, ShareOffset};
+pub use replicas::{ElectionResults, OngoingReassignment, PartitionResults};
+pub use share::ShareOffset;
 pub use tiered_storage::{BucketReport, Restorability, VerifiedSegment};
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use wire::alter_partition_reassignments::request::{ReassignablePartition, ReassignableTopic};
 use wire::elect_leaders::request::TopicPartitions;
+use wire::private::PREVIEW_UNCLEAN_ELECTION;
 use wire::{
     AlterPartitionReassignmentsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
 };
@@ -14,10 +15,6 @@ use crate::error::Error;
 
 /// The result of an operation for each partition.
 pub type PartitionResults = BTreeMap<TopicPartition, Result<(), Error>>;
-
-/// A private Klamm election type that computes an unclean election without running it. Other
-/// brokers reject it.
-pub const PREVIEW_UNCLEAN_ELECTION: i8 = 101;
 
 /// The result of each partition's election, with the broker's description of the data loss, if it
 /// gave one.

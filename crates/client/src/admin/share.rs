@@ -7,11 +7,11 @@ use wire::alter_share_group_offsets::request::{
 };
 use wire::delete_share_group_offsets::request::DeleteShareGroupOffsetsRequestTopic;
 use wire::describe_share_group_offsets::request::DescribeShareGroupOffsetsRequestGroup;
+use wire::queue::JobCounts;
 pub use wire::queue::TOPICS_SETTING;
-use wire::queue::{INITIALIZE_TAG, JOBS_TAG, JobCounts, flag, read_tag, tagged};
 use wire::{
     AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ErrorCode, Request,
-    ShareGroupDescribeRequest, Str, TaggedFields,
+    ShareGroupDescribeRequest, Str, Tag, TaggedFields,
 };
 
 use super::{Admin, ConfigResource, GroupDescription, MemberDescription, OffsetSpec};
@@ -30,12 +30,9 @@ pub struct ShareOffset {
     pub jobs: Option<JobCounts>,
 }
 
-/// The tagged field with the pending dead letters of a group or partition in a DescribeShareGroupOffsets response.
-pub const PENDING_DEAD_LETTERS_TAG: u32 = 10_000;
-
 pub(crate) fn pending_dead_letters(fields: &TaggedFields) -> u64 {
-    let field = fields.as_slice().iter().find(|it| it.tag == PENDING_DEAD_LETTERS_TAG);
-    field.and_then(|it| it.bytes[..].try_into().ok()).map_or(0, u64::from_be_bytes)
+    let field = fields.get(Tag::PendingDeadLetters);
+    field.and_then(|it| it[..].try_into().ok()).map_or(0, u64::from_be_bytes)
 }
 
 impl Admin {
@@ -89,7 +86,7 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
-        self.describe_share_offsets(group, flag(JOBS_TAG)).await
+        self.describe_share_offsets(group, TaggedFields::flag(Tag::Jobs)).await
     }
 
     async fn describe_share_offsets(
@@ -109,7 +106,7 @@ impl Admin {
             for it in &topic.partitions {
                 let partition = TopicPartition::new(&*topic.topic_name, it.partition_index);
                 Error::check(it.error_code, || partition.to_string(), it.error_message.as_ref())?;
-                let jobs = read_tag(&it.unknown, JOBS_TAG, JobCounts::read).map_err(|source| {
+                let jobs = it.unknown.read(Tag::Jobs, JobCounts::read).map_err(|source| {
                     let address = format!("the coordinator of group {group}");
                     Error::MalformedResponse {
                         address,
@@ -185,7 +182,9 @@ impl Admin {
                     start_offset: *offset,
                     unknown: initial_ends
                         .and_then(|ends| ends.get(partition))
-                        .map_or(TaggedFields::EMPTY, |end| tagged(INITIALIZE_TAG, |w| w.i64(*end))),
+                        .map_or(TaggedFields::EMPTY, |end| {
+                            TaggedFields::with(Tag::Initialize, |w| w.i64(*end))
+                        }),
                 },
             );
         }
@@ -198,7 +197,8 @@ impl Admin {
         let request = AlterShareGroupOffsetsRequest {
             group_id: group.into(),
             topics: topics.collect(),
-            unknown: initial_ends.map_or(TaggedFields::EMPTY, |_| flag(INITIALIZE_TAG)),
+            unknown: initial_ends
+                .map_or(TaggedFields::EMPTY, |_| TaggedFields::flag(Tag::Initialize)),
         };
         let response =
             self.call_coordinator(group, &request, |it| Some((it.error_code, &it.error_message)));

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use wire::{ErrorCode, TendTierRequest, TendTierResponse};
+pub use wire::private::tier::VerifiedSegment;
+use wire::private::tier::{LastError, Removed, TierOperation, TierPartition, TierStatus};
+use wire::{ErrorCode, TendTierResponse};
 
 use super::Admin;
 use crate::TopicPartition;
@@ -11,21 +13,6 @@ use crate::error::Error;
 /// The timeout is long because a segment may be large, and objects are deleted one at a time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-
-const BROKER_STATUS: i8 = 5;
-const RESTORE_STATUS: i8 = 6;
-const CHECK_RESTORE: i8 = 7;
-
-/// The result of verifying one remote segment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VerifiedSegment {
-    /// The offset at which to continue verifying.
-    pub next_offset: i64,
-    /// The size of the segment's object in bytes.
-    pub bytes: i64,
-    /// A description of the corruption, if any.
-    pub corruption: Option<String>,
-}
 
 /// Whether the cluster could be restored from its bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +50,10 @@ impl Admin {
     /// # Errors
     /// If the brokers cannot be listed, or the user may not describe the cluster.
     pub async fn bucket_report(&self) -> Result<BucketReport, Error> {
-        self.report_with(self.send_to_active_controller(RESTORE_STATUS, STATUS_TIMEOUT)).await
+        self.report_with(
+            self.send_to_active_controller(TierOperation::RestoreStatus, STATUS_TIMEOUT),
+        )
+        .await
     }
 
     /// Like [`Self::bucket_report`], but makes the controller update its metadata snapshot and check the bucket now.
@@ -71,11 +61,9 @@ impl Admin {
     /// # Errors
     /// The errors of [`Self::bucket_report`].
     pub async fn check_restore(&self) -> Result<BucketReport, Error> {
-        self.report_with(
-            self.cluster.retry(async || {
-                self.send_to_active_controller(CHECK_RESTORE, REQUEST_TIMEOUT).await
-            }),
-        )
+        self.report_with(self.cluster.retry(async || {
+            self.send_to_active_controller(TierOperation::CheckRestore, REQUEST_TIMEOUT).await
+        }))
         .await
     }
 
@@ -84,7 +72,7 @@ impl Admin {
         check: impl Future<Output = Result<TendTierResponse, Error>>,
     ) -> Result<BucketReport, Error> {
         let metadata = self.cluster.retry(async || self.cluster.metadata(Some(&[])).await).await?;
-        let request = TendTierRequest { operation: BROKER_STATUS, ..Default::default() };
+        let request = TierOperation::BrokerStatus.request();
         let mut report = BucketReport {
             with_bucket: Vec::new(),
             without_bucket: Vec::new(),
@@ -93,8 +81,8 @@ impl Admin {
                 "no broker reports a bucket; those before 0.3.0 do not",
             ),
         };
-        // An unknown time is -1, and so the minimum.
-        let mut until_ms = i64::MAX;
+        // An unknown time is the minimum.
+        let mut until_ms = Some(i64::MAX);
         let mut damage = Vec::new();
         for id in metadata.brokers.into_keys() {
             let response = match self.cluster.send_to_broker(id, &request).await {
@@ -105,18 +93,18 @@ impl Admin {
                     if let Err(error) = old_or_down {
                         report.restore = Restorability::Unknown(error.to_string());
                     }
-                    until_ms = -1;
+                    until_ms = None;
                     continue;
                 }
             };
-            let response = check_response(response, "the bucket")?;
-            until_ms = until_ms.min(response.uploaded_until_ms);
-            match response.problem_count {
-                0.. => report.with_bucket.push(id),
-                _ => report.without_bucket.push(id),
+            let status = TierStatus::of(&check_response(response, "the bucket")?);
+            until_ms = until_ms.min(status.uploaded_until_ms);
+            match status.problem_count {
+                Some(_) => report.with_bucket.push(id),
+                None => report.without_bucket.push(id),
             }
-            damage.extend(response.damage.iter().map(|it| format!("broker {id}: {it}")));
-            report.object_errors.extend(problems(&response).map(|it| format!("broker {id}: {it}")));
+            damage.extend(status.damage.iter().map(|it| format!("broker {id}: {it}")));
+            report.object_errors.extend(problems(&status).map(|it| format!("broker {id}: {it}")));
         }
         if report.with_bucket.is_empty() {
             if !report.without_bucket.is_empty() {
@@ -124,14 +112,14 @@ impl Admin {
             }
             return Ok(report);
         }
-        report.restore = match check.await {
+        report.restore = match check.await.map(|response| TierStatus::of(&response)) {
             Err(error) => Restorability::Unknown(error.to_string()),
-            Ok(response) => match response.problem_count {
-                0 => Restorability::Works {
-                    until_ms: Some(until_ms.min(response.uploaded_until_ms)).filter(|ms| *ms >= 0),
-                },
-                1.. => Restorability::Fails(problems(&response).collect()),
-                _ => Restorability::NotChecked(
+            Ok(status) => match status.problem_count {
+                Some(0) => {
+                    Restorability::Works { until_ms: until_ms.min(status.uploaded_until_ms) }
+                }
+                Some(_) => Restorability::Fails(problems(&status).collect()),
+                None => Restorability::NotChecked(
                     "the cluster has no topics of its own, or the first check is not complete",
                 ),
             },
@@ -146,13 +134,13 @@ impl Admin {
 
     async fn send_to_active_controller(
         &self,
-        operation: i8,
+        operation: TierOperation,
         timeout: Duration,
     ) -> Result<TendTierResponse, Error> {
         let Some(leader) = self.describe_quorum_once().await?.leader else {
             return Err(Error::refused("the bucket", ErrorCode::NotController));
         };
-        let request = TendTierRequest { operation, ..Default::default() };
+        let request = operation.request();
         // A broker forwards the request to a dedicated controller.
         let brokers = self.cluster.metadata(Some(&[])).await?.brokers;
         let target = brokers.keys().copied().max_by_key(|id| *id == leader).unwrap_or(leader);
@@ -170,12 +158,9 @@ impl Admin {
         partition: &TopicPartition,
         from_offset: i64,
     ) -> Result<Option<VerifiedSegment>, Error> {
-        let response = self.run_remote_task(partition, 0, from_offset).await?;
-        Ok((response.next_offset >= 0).then(|| VerifiedSegment {
-            next_offset: response.next_offset,
-            bytes: response.bytes,
-            corruption: response.damage.map(|reason| reason.to_string()),
-        }))
+        let response =
+            self.send_to_leader(partition, |it| TierOperation::Verify(it, from_offset)).await?;
+        Ok(VerifiedSegment::of(&response))
     }
 
     /// Makes the leader delete the partition's unreferenced objects. Returns the number deleted.
@@ -183,7 +168,7 @@ impl Admin {
     /// # Errors
     /// The errors of [`Self::verify_segment`].
     pub async fn delete_orphans(&self, partition: &TopicPartition) -> Result<i32, Error> {
-        Ok(self.run_remote_task(partition, 1, 0).await?.removed)
+        Ok(Removed::of(&self.send_to_leader(partition, TierOperation::CleanOrphans).await?).0)
     }
 
     /// Makes the active controller delete the remaining objects of deleted topics. Returns the
@@ -192,8 +177,10 @@ impl Admin {
     /// # Errors
     /// If there is no active controller or the bucket is unavailable.
     pub async fn purge_deleted_topics(&self) -> Result<i32, Error> {
-        let purge = async || self.send_to_active_controller(2, REQUEST_TIMEOUT).await;
-        Ok(self.cluster.retry(purge).await?.removed)
+        let purge = async || {
+            self.send_to_active_controller(TierOperation::CleanPurgedTopics, REQUEST_TIMEOUT).await
+        };
+        Ok(Removed::of(&self.cluster.retry(purge).await?).0)
     }
 
     /// Returns a broker's error in accessing the bucket, if any. Checks every broker, because one
@@ -202,7 +189,7 @@ impl Admin {
     /// # Errors
     /// If the list of brokers cannot be fetched.
     pub async fn bucket_error(&self) -> Result<Option<String>, Error> {
-        self.first_broker_error(3).await
+        self.first_broker_error(TierOperation::BucketError).await
     }
 
     /// Returns a broker's error in caching remote reads on its disk, if any.
@@ -210,17 +197,17 @@ impl Admin {
     /// # Errors
     /// The errors of [`Self::bucket_error`].
     pub async fn bucket_cache_error(&self) -> Result<Option<String>, Error> {
-        self.first_broker_error(4).await
+        self.first_broker_error(TierOperation::CacheError).await
     }
 
     /// Sends a status `operation` to each broker, and returns the first error that one reports.
-    async fn first_broker_error(&self, operation: i8) -> Result<Option<String>, Error> {
+    async fn first_broker_error(&self, operation: TierOperation) -> Result<Option<String>, Error> {
         let metadata = self.cluster.retry(async || self.cluster.metadata(Some(&[])).await).await?;
-        let request = TendTierRequest { operation, ..Default::default() };
+        let request = operation.request();
         for id in metadata.brokers.into_keys() {
             // Skip a broker that is down or too old, since it does not access the bucket.
-            if let Ok(TendTierResponse { damage: Some(reason), .. }) =
-                self.cluster.send_to_broker(id, &request).await
+            if let Ok(response) = self.cluster.send_to_broker(id, &request).await
+                && let LastError(Some(reason)) = LastError::of(&response)
             {
                 return Ok(Some(format!("broker {id}: {reason}")));
             }
@@ -228,11 +215,10 @@ impl Admin {
         Ok(None)
     }
 
-    async fn run_remote_task(
+    async fn send_to_leader(
         &self,
         partition: &TopicPartition,
-        operation: i8,
-        from_offset: i64,
+        operation: impl Fn(TierPartition) -> TierOperation,
     ) -> Result<TendTierResponse, Error> {
         self.cluster
             .retry(async || {
@@ -244,13 +230,8 @@ impl Admin {
                         ErrorCode::UnknownTopicOrPartition,
                     ));
                 };
-                let request = TendTierRequest {
-                    operation,
-                    topic_id: topic.id,
-                    partition_index: partition.partition,
-                    from_offset,
-                    ..Default::default()
-                };
+                let target = TierPartition { topic_id: topic.id, index: partition.partition };
+                let request = operation(target).request();
                 let response =
                     self.cluster.broker(leader).await?.send(&request, REQUEST_TIMEOUT).await?;
                 check_response(response, &partition.to_string())
@@ -264,14 +245,8 @@ fn check_response(response: TendTierResponse, context: &str) -> Result<TendTierR
     Ok(response)
 }
 
-/// Returns the problems that a response lists, and a line for those that it leaves out.
-fn problems(response: &TendTierResponse) -> impl Iterator<Item = String> {
-    let omitted = usize::try_from(response.problem_count)
-        .unwrap_or(0)
-        .saturating_sub(response.problems.len());
-    response
-        .problems
-        .iter()
-        .map(ToString::to_string)
-        .chain((omitted > 0).then(|| format!("and {omitted} more")))
+/// Returns the problems that a status lists, and a line for those that it leaves out.
+fn problems(status: &TierStatus) -> impl Iterator<Item = String> {
+    let omitted = status.problem_count.unwrap_or(0).saturating_sub(status.problems.len());
+    status.problems.iter().cloned().chain((omitted > 0).then(|| format!("and {omitted} more")))
 }

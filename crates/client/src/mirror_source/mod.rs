@@ -14,7 +14,7 @@ use wire::mirror::{Problem, ProblemReason};
 
 pub use self::groups::{GroupListing, GroupOffsets, ListedGroup, SourceOffset};
 pub use self::partitions::{ByPartition, EpochEnd, Position};
-pub use self::settings::{DescribedSettings, FORMER_LINK_TAG, SettingsKind};
+pub use self::settings::{DescribedSettings, SettingsKind};
 use crate::{Admin, Cluster, ClusterMetadata, Error, TopicPartition};
 
 /// A client of a mirror's source. Cheap to clone.

@@ -6,15 +6,12 @@ use bytes::Bytes;
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::DescribeConfigsResult;
 use wire::mirror::SourceSettings;
-use wire::{DescribeConfigsRequest, ErrorCode, ListConfigResourcesRequest, Message};
+use wire::{DescribeConfigsRequest, ErrorCode, ListConfigResourcesRequest, Message, Tag};
 
 use super::{MirrorSource, check, explain, is_denied, no_result};
 use crate::Error;
 use crate::admin::ConfigSource;
 
-/// Klamm's tagged field on a topic in DescribeConfigs. It is empty in a request. The response then has
-/// the metadata record of the topic's link to a mirror, if there is one.
-pub const FORMER_LINK_TAG: u32 = 10_000;
 const RESOURCES_PER_REQUEST: usize = 100;
 
 /// What has settings, with Kafka's number for it.
@@ -33,7 +30,7 @@ pub struct DescribedSettings {
     pub settings: SourceSettings,
     /// The keys that are set on the resource itself, other than by a mirror.
     pub own_keys: BTreeSet<String>,
-    /// See [`FORMER_LINK_TAG`].
+    /// See [`Tag::FormerLink`].
     pub former_link: Option<Bytes>,
 }
 
@@ -71,8 +68,8 @@ impl DescribedSettings {
             SettingsKind::Topic if values.is_empty() => SourceSettings::Unsupported,
             _ => SourceSettings::Read(values),
         };
-        let link = result.unknown.as_slice().iter().find(|field| field.tag == FORMER_LINK_TAG);
-        Self { settings, own_keys, former_link: link.map(|field| field.bytes.clone()) }
+        let link = result.unknown.get(Tag::FormerLink);
+        Self { settings, own_keys, former_link: link.cloned() }
     }
 }
 
@@ -117,7 +114,7 @@ impl MirrorSource {
                 ..Default::default()
             };
             if with_links.contains(name) && version >= DescribeConfigsRequest::FLEXIBLE_FROM {
-                resource.unknown.push(FORMER_LINK_TAG, Bytes::new());
+                resource.unknown.add(Tag::FormerLink, Bytes::new());
             }
             request.resources.push(resource);
         }

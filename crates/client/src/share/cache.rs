@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use wire::TaggedFields;
-use wire::queue::{CACHED_BATCHES_TAG, CachedBatch, tagged};
+use wire::queue::CachedBatch;
 use wire::record::Header;
+use wire::{Tag, TaggedFields};
 
 use super::PartitionKey;
 
@@ -25,7 +25,7 @@ pub(super) struct BatchCache(VecDeque<Entry>);
 impl BatchCache {
     /// The tagged fields that offer the batches in a fetch of one record.
     pub(super) fn offer(&self) -> TaggedFields {
-        tagged(CACHED_BATCHES_TAG, |w| self.0.iter().for_each(|it| it.id.write(w)))
+        TaggedFields::with(Tag::CachedBatches, |w| self.0.iter().for_each(|it| it.id.write(w)))
     }
 
     /// Returns the batch that the broker has sent, or the one that it has left out.

@@ -10,13 +10,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use wire::queue::{UNTRIED_TAG, flag};
 use wire::share_acknowledge::request as ack;
 use wire::share_fetch::request as fetch;
 use wire::share_fetch::response::AcquiredRecords;
 use wire::{
     ErrorCode, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
-    ShareGroupHeartbeatRequest, Str, TaggedFields, Uuid,
+    ShareGroupHeartbeatRequest, Str, Tag, TaggedFields, Uuid,
 };
 
 use self::cache::BatchCache;
@@ -225,7 +224,7 @@ impl ShareConsumer {
     /// Like [`Self::close`], for a member that cannot work. On Klamm, the records that it has not
     /// acknowledged lose no delivery attempt.
     pub async fn give_back(mut self) -> Result<(), Error> {
-        self.closing_fields = flag(UNTRIED_TAG);
+        self.closing_fields = TaggedFields::flag(Tag::Untried);
         self.close().await
     }
 

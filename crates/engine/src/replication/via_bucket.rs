@@ -72,8 +72,6 @@ pub struct ObjectRange {
 }
 
 impl ObjectRange {
-    /// The tag of the Fetch response's partition field that holds ranges instead of records.
-    pub const TAG: u32 = 10_000;
     const BYTES: usize = 28;
 
     /// Encodes the content of that field.
@@ -136,9 +134,6 @@ pub struct Download {
 }
 
 impl Download {
-    /// The tag of the Fetch response's partition field that holds the request for each range.
-    pub const TAG: u32 = 10_001;
-
     /// Plans the downloads of ranges that one follower needs, and returns them in the same order.
     pub fn plan(ranges: &[ObjectRange]) -> Vec<Self> {
         let requests = plan_downloads(ranges.iter().copied());

@@ -1,9 +1,7 @@
 //! Tests of which settings a user without DescribeConfigs can learn.
 
-use client::admin::ENCODING_TAG;
 use wire::describe_configs::request::DescribeConfigsResource;
-use wire::queue::LINEAGE_TAG;
-use wire::{DescribeConfigsRequest, ErrorCode};
+use wire::{DescribeConfigsRequest, ErrorCode, Tag};
 
 use super::*;
 use crate::cluster::run_with;
@@ -14,7 +12,7 @@ fn describe_reveals_only_how_records_are_encoded() {
         cluster.wait_until_ready().await;
         let connection = app(cluster, 1).await;
         cluster.create("orders").await;
-        let describe = async |tags: &[u32]| {
+        let describe = async |tags: &[Tag]| {
             let mut resource = DescribeConfigsResource {
                 resource_type: engine::metadata::Resource::TOPIC,
                 resource_name: "orders".into(),
@@ -22,18 +20,18 @@ fn describe_reveals_only_how_records_are_encoded() {
                 ..Default::default()
             };
             for tag in tags {
-                resource.unknown.push(*tag, bytes::Bytes::new());
+                resource.unknown.add(*tag, bytes::Bytes::new());
             }
             let request =
                 DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
             connection.send(&request, TIMEOUT).await.unwrap().results.remove(0)
         };
         let denied = ErrorCode::TopicAuthorizationFailed.number();
-        assert_eq!(describe(&[ENCODING_TAG]).await.error_code, denied);
+        assert_eq!(describe(&[Tag::Encoding]).await.error_code, denied);
         allow(cluster, Operation::Describe, ResourceType::Topic, "orders").await;
         assert_eq!(describe(&[]).await.error_code, denied);
 
-        let result = describe(&[LINEAGE_TAG, ENCODING_TAG]).await;
+        let result = describe(&[Tag::Lineage, Tag::Encoding]).await;
         assert_eq!(result.configs.len(), 4);
         assert!(result.configs.iter().all(|it| it.name.starts_with("klamm.schema.")));
         assert!(result.unknown.as_slice().is_empty());

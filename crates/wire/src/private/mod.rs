@@ -1,0 +1,51 @@
+//! What Klamm's private protocol needs beyond its messages, which are generated from `specs/`.
+//!
+//! | Element | Code |
+//! | --- | --- |
+//! | Tagged fields that Klamm adds to Kafka's messages | [`Tag`] |
+//! | The operations of TendTier, and their results | [`tier`] |
+//! | The operations of other private APIs | [`LeaseOperation`], [`BalanceOperation`], [`MirrorOperation`](crate::mirror::MirrorOperation) |
+//!
+//! Releases run side by side during an upgrade, so a number never changes its meaning.
+
+mod tags;
+pub mod tier;
+
+pub use self::tags::Tag;
+
+use crate::named_enum::numbered_enum;
+
+/// An election type in ElectLeaders that computes an unclean election without running it. Other
+/// brokers reject it.
+pub const PREVIEW_UNCLEAN_ELECTION: i8 = 101;
+
+/// A request has an operation code that this build does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown operation {0}")]
+pub struct UnknownOperation(pub i8);
+
+numbered_enum! {
+    /// The operation of a DisruptionLease request.
+    LeaseOperation {
+        /// Takes the lease, if the broker can be stopped safely.
+        Acquire = 0,
+        /// Restarts the lease's timer.
+        Renew = 1,
+        /// Gives the lease up.
+        Release = 2,
+        /// Returns the holder.
+        Describe = 3,
+    }
+}
+
+numbered_enum! {
+    /// The operation of a BalanceCluster request.
+    BalanceOperation {
+        /// Returns the plan.
+        Describe = 0,
+        /// Runs the balancer until its plan is complete.
+        Start = 1,
+        /// Starts no further moves.
+        Stop = 2,
+    }
+}

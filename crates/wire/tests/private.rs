@@ -1,0 +1,145 @@
+//! Tests that the private protocol has the bytes of release 0.3.0, so that a cluster can mix both.
+
+use wire::acl::Operation;
+use wire::private::tier::{
+    DefaultRetention, LastError, Removed, TierOperation, TierPartition, TierStatus, VerifiedSegment,
+};
+use wire::private::{BalanceOperation, LeaseOperation};
+use wire::{Message, Tag, TendTierRequest, TendTierResponse, Uuid};
+
+/// Checks that `message` is encoded as `hex`, and returns what a receiver of those bytes decodes.
+#[track_caller]
+fn exchange<M: Message>(message: &M, hex: &str) -> M {
+    let bytes = message.to_bytes(0).expect("the message is valid");
+    assert_eq!(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), hex);
+    M::decode_exact(bytes, 0).expect("the bytes are valid")
+}
+
+#[track_caller]
+fn respond(result: impl Into<TendTierResponse>, hex: &str) -> TendTierResponse {
+    exchange(&result.into(), hex)
+}
+
+#[test]
+fn tier_operations_have_the_released_bytes() {
+    use TierOperation::*;
+    let partition = TierPartition { topic_id: Uuid([0xaa; 16]), index: 3 };
+    for (operation, hex) in [
+        (Verify(partition, 258), "00aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003000000000000010200"),
+        (CleanOrphans(partition), "01aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003000000000000000000"),
+        (CleanPurgedTopics, "020000000000000000000000000000000000000000000000000000000000"),
+        (BucketError, "030000000000000000000000000000000000000000000000000000000000"),
+        (CacheError, "040000000000000000000000000000000000000000000000000000000000"),
+        (BrokerStatus, "050000000000000000000000000000000000000000000000000000000000"),
+        (RestoreStatus, "060000000000000000000000000000000000000000000000000000000000"),
+        (CheckRestore, "070000000000000000000000000000000000000000000000000000000000"),
+        (UploadNow(partition, 258), "08aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003000000000000010200"),
+        (ProbeCopies(partition), "09aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003000000000000000000"),
+        (
+            UploadFirst(partition, 258),
+            "0aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003000000000000010200",
+        ),
+        (DefaultRetention, "0b0000000000000000000000000000000000000000000000000000000000"),
+    ] {
+        assert_eq!(TierOperation::of(&exchange(&operation.request(), hex)), Ok(operation));
+    }
+}
+
+#[test]
+fn tier_operations_have_the_released_rights_and_routes() {
+    for code in i8::MIN..=i8::MAX {
+        match TierOperation::of(&TendTierRequest { operation: code, ..Default::default() }) {
+            Ok(operation) => {
+                let is_read = (3..=6).contains(&code);
+                let right = if is_read { Operation::Describe } else { Operation::Alter };
+                assert_eq!(operation.required_right(), right, "{operation:?}");
+                assert_eq!(
+                    operation.is_for_controller(),
+                    [2, 6, 7].contains(&code),
+                    "{operation:?}"
+                );
+            }
+            Err(unknown) => {
+                assert!(!(0..=11).contains(&code));
+                assert_eq!(unknown.to_string(), format!("unknown operation {code}"));
+            }
+        }
+    }
+}
+
+#[test]
+fn tier_results_have_the_released_bytes() {
+    let empty =
+        respond(TierStatus::default(), "000000ffffffffffffffff0000000000000000000000000000");
+    assert_eq!(empty, TendTierResponse::default());
+    assert_eq!(TierStatus::of(&empty), TierStatus::default());
+    assert_eq!((VerifiedSegment::of(&empty), DefaultRetention::of(&empty)), (None, None));
+
+    let verified =
+        VerifiedSegment { next_offset: 258, bytes: 4096, corruption: Some("crc".into()) };
+    let hex = "00000000000000000001020000000000001000046372630000000000";
+    assert_eq!(VerifiedSegment::of(&respond(verified.clone(), hex)), Some(verified));
+
+    let hex = "000000ffffffffffffffff0000000000000000000000000700";
+    assert_eq!(Removed::of(&respond(Removed(7), hex)), Removed(7));
+
+    for (error, hex) in [
+        (LastError(None), "000000ffffffffffffffff0000000000000000000000000000"),
+        (LastError(Some("403".into())), "000000ffffffffffffffff0000000000000000043430330000000000"),
+    ] {
+        assert_eq!(LastError::of(&respond(error.clone(), hex)), error);
+    }
+
+    let healthy = TierStatus::new(Vec::new(), None);
+    let hex = "000000ffffffffffffffff0000000000000000000000000001000400000000";
+    assert_eq!(TierStatus::of(&respond(healthy.clone(), hex)), healthy);
+
+    let failing = TierStatus {
+        damage: Some("crc".into()),
+        ..TierStatus::new(vec!["x".into(); 21], Some(258))
+    };
+    let hex = "000000ffffffffffffffff0000000000000000046372630000000003000400000015012915027802\
+               78027802780278027802780278027802780278027802780278027802780278027802780278020800\
+               00000000000102";
+    assert_eq!(TierStatus::of(&respond(failing.clone(), hex)), failing);
+
+    let retention = DefaultRetention { ms: -1, bytes: 7, compacts: true, deletes: true };
+    let hex = "000000ffffffffffffffff0000000000000000142d312c372c636f6d706163742c64656c65746500\
+               00000000";
+    assert_eq!(DefaultRetention::of(&respond(retention, hex)), Some(retention));
+}
+
+#[test]
+fn other_operations_have_the_released_codes() {
+    use LeaseOperation::{Acquire, Describe, Release, Renew};
+    assert_eq!([Acquire, Renew, Release, Describe].map(LeaseOperation::code), [0, 1, 2, 3]);
+    let balance = [BalanceOperation::Describe, BalanceOperation::Start, BalanceOperation::Stop];
+    assert_eq!(balance.map(BalanceOperation::code), [0, 1, 2]);
+}
+
+#[test]
+fn tags_have_the_released_numbers() {
+    for (tag, number) in [
+        (Tag::NearlyFull, 10_010),
+        (Tag::SessionTimeout, 10_000),
+        (Tag::UserName, 10_000),
+        (Tag::MarkerTopicId, 10_000),
+        (Tag::MarkerFormerTopic, 10_001),
+        (Tag::Mirrored, 10_000),
+        (Tag::Encoding, 10_007),
+        (Tag::StaticUser, 10_000),
+        (Tag::PendingDeadLetters, 10_000),
+        (Tag::FormerLink, 10_000),
+        (Tag::ObjectRanges, 10_000),
+        (Tag::Downloads, 10_001),
+        (Tag::Jobs, 10_001),
+        (Tag::JobTotals, 10_002),
+        (Tag::Initialize, 10_003),
+        (Tag::Untried, 10_004),
+        (Tag::CachedBatches, 10_005),
+        (Tag::Lineage, 10_006),
+        (Tag::TraceContext, 10_000),
+    ] {
+        assert_eq!(tag.number(), number, "{tag:?}");
+    }
+}
