@@ -1,4 +1,4 @@
-//! Undeletes and purges the topics that are deleted but kept (ADR 0044).
+//! Undeletes and purges the deleted topics (ADR 0044).
 
 use std::sync::Arc;
 use std::time::Duration;

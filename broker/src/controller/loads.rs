@@ -76,7 +76,7 @@ impl Report {
             replicas.insert(id, ReplicaSize { bytes, uploaded });
         }
         for partition in &self.traffic.partitions {
-            let Some(topic) = image.topic_or_hidden(&partition.topic) else { continue };
+            let Some(topic) = image.topic_or_deleted(&partition.topic) else { continue };
             // A broker that has just started has seen only part of the last minute.
             let rate = loads.rates.entry((topic.id, partition.index)).or_default();
             *rate = partition.bytes_per_second.unsigned_abs().max(*rate);
@@ -129,9 +129,9 @@ fn reports_traffic(image: &Image, id: BrokerId) -> bool {
     features.any(|feature| &*feature.name == METADATA_VERSION && feature.max >= LEVEL_MIRRORS)
 }
 
-/// Deleted topics that are still kept are described only by name.
-fn hidden_topics_request(image: &Image) -> Option<DescribeLogDirsRequest> {
-    let topics = image.hidden_topics().map(|topic| DescribableLogDirTopic {
+/// Deleted topics are described only by name.
+fn deleted_topics_request(image: &Image) -> Option<DescribeLogDirsRequest> {
+    let topics = image.deleted_topics().map(|topic| DescribableLogDirTopic {
         topic: (*topic.name).into(),
         partitions: (0..).take(topic.partitions.len()).collect(),
         ..Default::default()
@@ -147,7 +147,7 @@ async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<R
         let connection = active.node.peers.connect(&host, port, Purpose::Controller).await?;
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
         let mut dirs = connection.send(&request, TIMEOUT).await?;
-        if let Some(request) = hidden_topics_request(image) {
+        if let Some(request) = deleted_topics_request(image) {
             dirs.results.extend(connection.send(&request, TIMEOUT).await?.results);
         }
         let request = DescribeTrafficRequest { include_partitions: true, ..Default::default() };
@@ -168,7 +168,7 @@ async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<R
     let dir = dirs.results.first()?;
     let mut sizes = BTreeMap::new();
     for topic in dirs.results.iter().flat_map(|it| &it.topics) {
-        let Some(metadata) = image.topic_or_hidden(&topic.name) else { continue };
+        let Some(metadata) = image.topic_or_deleted(&topic.name) else { continue };
         for partition in &topic.partitions {
             let id = PartitionId { topic: metadata.id, index: partition.partition_index };
             sizes.insert(id, u64::try_from(partition.partition_size).unwrap_or(0));

@@ -153,7 +153,7 @@ pub(crate) async fn elect_unclean(
     let keys: BTreeSet<PartitionKey> = match &requested {
         Some(requested) => requested
             .iter()
-            .filter_map(|(name, index)| Some((image.topic_or_hidden(name)?.id, *index)))
+            .filter_map(|(name, index)| Some((image.topic_or_deleted(name)?.id, *index)))
             .collect(),
         None => image
             .topics()

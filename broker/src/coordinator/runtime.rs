@@ -303,7 +303,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(super) fn topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
         self.deleted_topics.borrow_mut().extend_from_slice(topics);
         if let Some(active) = &mut *self.active.borrow_mut() {
-            // The offsets of a hidden or undeleted topic become due for a move.
+            // The offsets of a deleted or undeleted topic become due for a move.
             let _ = self.catch_panic(|| active.state.on_metadata(&self.log.metadata()));
         }
         self.wakeup.notify_one();

@@ -60,7 +60,7 @@ pub(crate) async fn move_aside(
         return strays;
     }
     let log_dir = logs.log_dir.clone();
-    let deleted = logs.node.state().image.deleted_topics().collect();
+    let deleted = logs.node.state().image.purged_topics().collect();
     // There may be thousands, and this thread also sends the quorum's messages.
     let work = move || {
         strays.retain(|it| !try_move(&log_dir, it, &deleted));
@@ -116,7 +116,7 @@ pub(crate) async fn delete_expired(logs: &LogManager) {
         return;
     }
     let (log_dir, now_ms) = (logs.log_dir.clone(), logs.node.now().wall_ms);
-    let deleted = logs.node.state().image.deleted_topics().collect();
+    let deleted = logs.node.state().image.purged_topics().collect();
     let work = move || log_dir.remove_strays(now_ms, STRAY_RETENTION_MS, &deleted);
     let strays = blocking(&*logs.node.world.tasks, Pool::Files, work).await;
     logs.storage.set_stray_bytes(strays.remaining_bytes);

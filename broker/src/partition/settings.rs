@@ -21,8 +21,8 @@ const JOURNAL_REPLICATED_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Settings {
     /// The topic's current name, and the index.
     pub(crate) name: TopicPartition,
-    /// Whether the topic is deleted but kept. Retention and compaction then pause.
-    pub(crate) is_hidden: bool,
+    /// Whether the topic is deleted, and can come back. Retention and compaction then pause.
+    pub(crate) is_deleted: bool,
     pub(crate) log: Arc<LogConfig>,
     /// Whether acknowledgements wait for fsync.
     pub(crate) durability: Durability,

@@ -54,7 +54,7 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
     };
     let settings = Settings {
         name: TopicPartition::new("t", 0),
-        is_hidden: false,
+        is_deleted: false,
         log: Arc::new(LogConfig::default()),
         durability: Durability::Replicated,
         flush_records: i64::MAX,

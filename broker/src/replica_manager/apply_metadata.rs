@@ -67,7 +67,7 @@ impl ReplicaManager {
 
     /// Frees a deleted topic's counters for reuse, unless the topic has been recreated.
     fn release_topic_metrics(&self, topic: &str) {
-        let exists = || self.node.state().image.topic_or_hidden(topic).is_some();
+        let exists = || self.node.state().image.topic_or_deleted(topic).is_some();
         self.logs.metrics.topic_deleted(topic, exists);
     }
 

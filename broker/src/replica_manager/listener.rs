@@ -21,7 +21,7 @@ pub(crate) trait PartitionListener {
     /// A truncation has finished, or a write that began before the replica's role changed. Fetches
     /// in flight are therefore stale.
     fn on_truncated(&self, id: PartitionId);
-    /// These topics were erased, or others were hidden or undeleted. They need not have partitions on this shard.
+    /// These topics were purged, or others were deleted or undeleted. They need not have partitions on this shard.
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]);
     /// A metadata image with these broker settings is being applied.
     fn on_settings(&self, broker: &BrokerConfig);

@@ -21,7 +21,7 @@ impl ReplicaManager {
             }
             for partition in self.open_partitions() {
                 if partition.borrow().settings().log.compact
-                    && !partition.borrow().settings().is_hidden
+                    && !partition.borrow().settings().is_deleted
                 {
                     let Ok(_permit) = self.logs.cleaner_permit.acquire().await else { return };
                     self.compact(&partition).await;

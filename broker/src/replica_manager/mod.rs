@@ -298,7 +298,7 @@ impl ReplicaManager {
         if !partition.is_leader() || !self.membership.may_lead(now) {
             return Err(PartitionUnavailable::NotLeader.into());
         }
-        if origin.is_client() && partition.settings().is_hidden {
+        if origin.is_client() && partition.settings().is_deleted {
             return Err(PartitionUnavailable::Unknown.into());
         }
         if origin.is_client() && partition.settings().is_read_only {

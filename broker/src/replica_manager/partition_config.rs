@@ -51,13 +51,13 @@ impl ReplicaManager {
             cache.0.get_or_insert_with(|| (id.topic, resolve_topic_config(state, topic)));
         let mut log = log_config(topic_config, &state.settings.broker, id);
         log.undeleted_at_ms = topic.history.as_ref().and_then(|history| history.returned_at_ms);
-        if topic.is_hidden() {
+        if topic.is_deleted() {
             log.retention_ms = None;
             log.retention_bytes = None;
         }
         Some(Settings {
             name: TopicPartition::new(Arc::clone(&topic.name), id.index),
-            is_hidden: topic.is_hidden(),
+            is_deleted: topic.is_deleted(),
             log: Arc::new(log),
             durability: topic.durability(topic_config, partition),
             flush_records: topic_config.flush_messages,
@@ -82,7 +82,7 @@ impl ReplicaManager {
             partition_state: partition.clone(),
             delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),
             tier: topic.manifest_pointers.get(&id.index).copied(),
-            copy_lag_max_ms: match topic_config.dead_letter_enable || topic.is_hidden() {
+            copy_lag_max_ms: match topic_config.dead_letter_enable || topic.is_deleted() {
                 true => topic_config.remote_copy_max_lag_ms.min(SHORT_COPY_LAG_MS),
                 false => topic_config.remote_copy_max_lag_ms,
             },

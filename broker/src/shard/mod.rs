@@ -193,7 +193,7 @@ impl PartitionListener for Shard {
         self.mirrors.on_changed(partition);
         let epoch = partition.borrow().leader_epoch();
         // Workers cannot acknowledge the jobs of a deleted topic, so their locks must not expire.
-        let serves_queues = is_leader && !partition.borrow().settings().is_hidden;
+        let serves_queues = is_leader && !partition.borrow().settings().is_deleted;
         self.share.follow_leadership(id, serves_queues.then_some(epoch));
         match &*topic {
             CONSUMER_OFFSETS => self.groups.on_leadership_change(id, is_leader),

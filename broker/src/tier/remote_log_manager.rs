@@ -196,7 +196,7 @@ impl RemoteLogManager {
 
     fn is_compaction_enabled(&self, partition: &Partition) -> bool {
         partition.settings().log.compact
-            && !partition.settings().is_hidden
+            && !partition.settings().is_deleted
             && self.replicas.node.state().settings.broker.cleaner_enable
     }
 

@@ -1,7 +1,8 @@
 //! Transaction markers: the coordinator sends them until they are replicated, and partition leaders append them.
 //!
-//! A transaction knows its topics by name. If a topic was deleted but kept meanwhile, the marker goes to it as well as
-//! to its successor, so that the transaction has the same outcome in both (ADR 0044).
+//! A transaction knows its topics by name. If a topic was deleted meanwhile and can come back, the
+//! marker goes to it as well as to its successor, so that the transaction has the same outcome in
+//! both (ADR 0044).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -70,7 +71,7 @@ impl MarkerTarget {
     /// Returns `None` also if the sender's metadata differs from `image`.
     fn resolve(&self, image: &Image) -> Option<PartitionId> {
         let topic = image
-            .topic_or_hidden(&self.partition.topic)
+            .topic_or_deleted(&self.partition.topic)
             .filter(|it| self.topic_id.is_none_or(|id| id == it.id))?;
         let index = self.partition.partition;
         topic.partition(index).map(|_| PartitionId { topic: topic.id, index })

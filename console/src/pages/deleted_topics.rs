@@ -1,4 +1,4 @@
-//! The topics that are deleted but kept, and their undeletion and purge.
+//! The deleted topics, and their undeletion and purge.
 
 use std::collections::BTreeMap;
 

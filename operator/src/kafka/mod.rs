@@ -163,7 +163,7 @@ pub trait Admin {
     /// Whether a subject has a version, even a soft-deleted one.
     fn has_subject(&self, subject: String) -> AdminFuture<'_, bool>;
 
-    /// Returns the former name and the size of each topic that is deleted but kept.
+    /// Returns the former name and the size of each deleted topic.
     fn kept_topics(&self) -> AdminFuture<'_, Vec<(String, TopicSize)>>;
 
     /// Whether the topic with this ID was deleted and has returned.

@@ -81,7 +81,7 @@ impl<'a> Budget<'a> {
         Ok(())
     }
 
-    /// Deleted topics that are kept have a second budget of the same size. A team can therefore re-create all its topics,
+    /// Deleted topics have a second budget of the same size. A team can therefore re-create all its topics,
     /// but cannot fill the cluster by doing that repeatedly.
     pub(crate) fn check_kept(&self, kept: &[(String, TopicSize)]) -> Result<(), String> {
         let counted = kept.iter().filter(|(name, _)| self.counts(name));

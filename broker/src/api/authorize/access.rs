@@ -43,7 +43,7 @@ impl RequestContext {
         if kind == ResourceType::Topic
             && !self.is_unrestricted()
             && visible_name(name) != name
-            && let Some(topic) = self.state().image.topic_or_hidden(name)
+            && let Some(topic) = self.state().image.topic_or_deleted(name)
         {
             return self.was_allowed(topic, operation)
                 && self.would_allow(operation, kind, topic.visible_name());

@@ -177,7 +177,7 @@ fn by_name(
     failed: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic {
     let is_allowed = view.ctx.allows(Operation::Describe, ResourceType::Topic, &name);
-    if is_allowed && let Some(topic) = view.state.image.topic_or_hidden(&name) {
+    if is_allowed && let Some(topic) = view.state.image.topic_or_deleted(&name) {
         return describe(view, topic);
     }
     let code = match check_topic_name(&name) {

@@ -136,7 +136,7 @@ pub(crate) async fn handle(
     let mut queries = Vec::new();
     let mut rejections = Vec::new();
     for topic in &request.topics {
-        let metadata = state.image.topic_or_hidden(&topic.name);
+        let metadata = state.image.topic_or_deleted(&topic.name);
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let spec = OffsetSpec::from_timestamp(partition.timestamp, ctx.version);

@@ -1,4 +1,4 @@
-//! Handles AlterDeletedTopic (API key 10026): undeletes or purges a topic that is deleted but kept.
+//! Handles AlterDeletedTopic (API key 10026): undeletes or purges a deleted topic.
 
 use wire::{AlterDeletedTopicRequest, AlterDeletedTopicResponse};
 

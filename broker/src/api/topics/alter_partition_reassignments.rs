@@ -57,7 +57,7 @@ pub(crate) async fn handle(
 /// Whether a reassignment needs space on another broker.
 fn adds_replica(image: &Image, reassignment: &Reassignment) -> bool {
     let Reassignment { topic, index, replicas } = reassignment;
-    image.topic_or_hidden(topic).and_then(|topic| topic.partition(*index)).is_some_and(
+    image.topic_or_deleted(topic).and_then(|topic| topic.partition(*index)).is_some_and(
         |partition| {
             replicas.iter().flatten().any(|id| !partition.replicas.contains(&BrokerId(*id)))
         },

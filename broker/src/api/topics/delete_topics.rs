@@ -51,7 +51,7 @@ pub(crate) async fn handle(
                 tracing::info!(topic = topic.name.as_deref(), %client, client_id, "deleted a topic");
             }
             let mut ids: Vec<TopicId> = succeeded.iter().map(|topic| topic.id).collect();
-            // A topic that is kept also keeps its directories.
+            // A deleted topic keeps its directories until it is purged.
             ids.retain(|id| ctx.state().image.topic_by_id(*id).is_none());
             let requested = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
             // Wait, so that a client can recreate the topic immediately.

@@ -69,7 +69,7 @@ fn describe(
     filter: Option<&PartitionFilter<'_>>,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics = Vec::new();
-    for topic in state.image.topics().filter(|it| filter.is_some() || !it.is_hidden()) {
+    for topic in state.image.topics().filter(|it| filter.is_some() || !it.is_deleted()) {
         let hosted = (0..).zip(&topic.partitions).filter(|(index, partition)| {
             partition.replicas.contains(&ctx.node().id)
                 && filter.is_none_or(|filter| filter.contains(&(&*topic.name, *index)))

@@ -94,7 +94,7 @@ async fn elect(
 
 /// Checks that the handover to the preferred leader is complete.
 fn check_elected(image: &Image, topic: &str, index: i32) -> Result<(), ElectLeaderError> {
-    let partition = image.topic_or_hidden(topic).and_then(|it| it.partition(index));
+    let partition = image.topic_or_deleted(topic).and_then(|it| it.partition(index));
     let partition = partition.ok_or(ElectLeaderError::UnknownPartition)?;
     match partition.replicas[0] {
         id if partition.leader == Some(id) => Ok(()),

@@ -14,7 +14,7 @@ pub(crate) async fn handle(
 ) -> ListDeletedTopicsResponse {
     let state = ctx.state();
     let mut topics = match request.topic_id.is_zero() {
-        true => state.image.hidden_topics().collect(),
+        true => state.image.deleted_topics().collect(),
         false => Vec::from_iter(state.image.topic_by_id(request.topic_id)),
     };
     topics.retain(|it| ctx.would_allow(Operation::Describe, ResourceType::Topic, &it.name));

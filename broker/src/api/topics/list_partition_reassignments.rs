@@ -47,7 +47,7 @@ fn list(
     };
     let ongoing = image
         .reassignments()
-        .filter(|(topic, index, _)| !topic.is_hidden() && is_requested(&topic.name, *index));
+        .filter(|(topic, index, _)| !topic.is_deleted() && is_requested(&topic.name, *index));
     let ongoing = ongoing.map(|(topic, index, partition)| {
         ((topic.name.to_string(), index), describe(index, partition))
     });

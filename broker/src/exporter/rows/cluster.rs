@@ -86,7 +86,7 @@ metrics! {
     /// Deleted topics that can still be undeleted. Reported by the active controller.
     Gauge cluster_deleted_topics() = |scrape, out| {
         if scrape.is_controller {
-            out.value(scrape.state.image.hidden_topics().count());
+            out.value(scrape.state.image.deleted_topics().count());
         }
     };
 

@@ -47,7 +47,7 @@ impl Purger {
         are_uploads_working: bool,
     ) -> Vec<Purgeable> {
         let state = self.replicas.node.state();
-        if state.image.hidden_topics().next().is_none() {
+        if state.image.deleted_topics().next().is_none() {
             return Vec::new();
         }
         // A topic that was just purged must not count as used space that the next one has to make up for.
@@ -63,13 +63,13 @@ impl Purger {
         for (id, bytes) in sizes.into_iter().filter(|(_, bytes)| *bytes > 0) {
             *by_topic.entry(id.topic).or_default() += bytes;
         }
-        let mut hidden: Vec<_> = state.image.hidden_topics().collect();
-        hidden.sort_by_key(|topic| {
+        let mut deleted: Vec<_> = state.image.deleted_topics().collect();
+        deleted.sort_by_key(|topic| {
             let ownership = topic.deletion().and_then(|it| it.ownership.as_ref());
             let was_protected = ownership.is_some_and(|it| it.protection != Protection::None);
             (was_protected, !topic.manifest_pointers.is_empty())
         });
-        hidden
+        deleted
             .into_iter()
             .filter_map(|topic| {
                 Some(Purgeable { topic: Arc::clone(topic), bytes: *by_topic.get(&topic.id)? })

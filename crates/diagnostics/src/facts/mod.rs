@@ -68,7 +68,7 @@ pub struct Facts {
     /// The users that still have access although their resource is gone, with that resource.
     #[serde(default)]
     pub orphaned_users: BTreeMap<String, String>,
-    /// The hidden names of the deleted topics that have a partition without a leader.
+    /// The current names, `NAME~ID`, of the deleted topics that have a partition without a leader.
     pub offline_deleted_topics: Vec<String>,
     /// The mirrors.
     pub mirrors: Vec<mirrors::MirrorFacts>,

@@ -37,7 +37,7 @@ impl Tombstones {
 }
 
 impl Group {
-    /// Adds tombstones for expired offsets. Offsets of subscribed or hidden topics do not expire. The group
+    /// Adds tombstones for expired offsets. Offsets of subscribed or deleted topics do not expire. The group
     /// itself is removed once it has neither offsets nor members.
     pub(super) fn expire(
         &self,

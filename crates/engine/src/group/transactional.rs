@@ -134,7 +134,7 @@ impl Groups {
                     let renamed = image
                         .formerly_named(&key.topic)
                         .into_iter()
-                        .filter(|(it, _)| !it.is_hidden());
+                        .filter(|(it, _)| !it.is_deleted());
                     visible.extend(
                         renamed.map(|(it, _)| TopicPartition::new(it.name.clone(), key.partition)),
                     );

@@ -15,7 +15,7 @@
 //! | The same | 65% | Writes wait if their partition has a closed segment to upload |
 //! | Everything that can be freed | 90% | All writes wait |
 //!
-//! Topics that are deleted but kept go last, shortly before writes would wait, and never below 90% of the capacity.
+//! Deleted topics go last, shortly before writes would wait, and never below 90% of the capacity.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};

@@ -189,7 +189,7 @@ fn update_feature(
         return Err(FeatureProblem::HasMirror(name));
     }
     if level < LEVEL_PROTECTION {
-        if let Some(topic) = image.hidden_topics().next() {
+        if let Some(topic) = image.deleted_topics().next() {
             return Err(FeatureProblem::HasDeletedTopic(topic.visible_name().into()));
         }
         if let Some(topic) = image.topics().find(|it| *it.log_name() != it.name) {

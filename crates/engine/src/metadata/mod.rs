@@ -63,7 +63,7 @@ pub use image::{
     Adoption, Broker, BrokerLoad, CommonEnd, Deletion, Drain, FormerMirror, FormerName, Image,
     Lease, LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink, MirrorPart, NameHistory,
     Partition, ProducerIdJump, Promotion, TombstoneRetention, Topic, TopicChange, UnknownBroker,
-    broker_loads, hidden_name, visible_name,
+    broker_loads, deleted_name, visible_name,
 };
 pub use incarnation::{
     ClusterIncarnation, IncarnationControl, RestoreError, RestoreSource, RestoredTopic,

@@ -108,7 +108,7 @@ pub enum Record {
         /// The topic ID.
         id: TopicId,
     },
-    /// Changes a topic's name, and whether it is deleted but kept. Its settings follow.
+    /// Changes a topic's name, and whether it is deleted. Its settings follow.
     RenameTopic {
         /// The topic ID.
         id: TopicId,

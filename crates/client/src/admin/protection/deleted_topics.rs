@@ -1,4 +1,4 @@
-//! Lists, undeletes and purges the topics that are deleted but kept.
+//! Lists, undeletes and purges the deleted topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,7 +154,8 @@ impl Admin {
         })
     }
 
-    /// Brings a topic back under `name`, with changed settings. With `may_swap`, a topic that has the name is deleted and kept.
+    /// Brings a topic back under `name`, with changed settings. With `may_swap`, a topic that has
+    /// the name is deleted, and can come back too.
     pub async fn undelete_topic(
         &self,
         id: Uuid,

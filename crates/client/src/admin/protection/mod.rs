@@ -1,4 +1,4 @@
-//! The owners of objects, and topics that are deleted but kept. Only Klamm serves these requests.
+//! The owners of objects, and deleted topics. Only Klamm serves these requests.
 
 mod deleted_topics;
 mod owners;

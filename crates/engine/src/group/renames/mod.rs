@@ -1,4 +1,4 @@
-//! Keeps offsets with their topic when it is hidden or undeleted (ADR 0044).
+//! Keeps offsets with their topic when it is deleted or undeleted (ADR 0044).
 //!
 //! An offset's key has the topic's name, and its value has the topic's ID. The offset is *misplaced* while that topic has
 //! another name. The coordinator then moves it. Until it has, readers find the offset by the ID, and writes to either
@@ -11,7 +11,7 @@ use super::offsets::CommittedOffset;
 use super::records::GroupRecord;
 use super::{CommitReply, Effects, GroupError, Groups, Reply, Request};
 use crate::TopicPartition;
-use crate::metadata::{Image, Topic, hidden_name, visible_name};
+use crate::metadata::{Image, Topic, deleted_name, visible_name};
 
 /// Whether there may be misplaced offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,12 +21,12 @@ pub(super) enum Moves {
     AwaitingTransaction,
 }
 
-/// After a restore, a key can have a hidden name that the older metadata knows nothing of.
+/// After a restore, a key can have a deleted name that the older metadata knows nothing of.
 fn may_be_renamed(key: &TopicPartition, image: &Image) -> bool {
-    image.has_name_histories() || is_hidden(key)
+    image.has_name_histories() || is_deleted(key)
 }
 
-fn is_hidden(key: &TopicPartition) -> bool {
+fn is_deleted(key: &TopicPartition) -> bool {
     visible_name(&key.topic) != &*key.topic
 }
 
@@ -69,7 +69,7 @@ impl CommittedOffset {
     /// Whether the offset waits for a move, or for its topic's return, and so must stay as it is.
     pub(super) fn is_set_aside(&self, key: &TopicPartition, image: &Image) -> bool {
         may_be_renamed(key, image)
-            && self.topic(key, image).is_some_and(|it| it.is_hidden() || it.name != key.topic)
+            && self.topic(key, image).is_some_and(|it| it.is_deleted() || it.name != key.topic)
     }
 }
 
@@ -77,15 +77,16 @@ impl CommittedOffset {
 pub(super) fn former_keys(partition: &TopicPartition, image: &Image) -> Vec<TopicPartition> {
     let Some(topic) = image.topic(&partition.topic) else { return Vec::new() };
     let former = topic.former_names().iter().rev();
-    let names = former.flat_map(|it| [Arc::clone(&it.name), hidden_name(&it.name, topic.id)]);
-    let names = names.chain([hidden_name(&topic.name, topic.id)]);
+    let names = former.flat_map(|it| [Arc::clone(&it.name), deleted_name(&it.name, topic.id)]);
+    let names = names.chain([deleted_name(&topic.name, topic.id)]);
     names.map(|name| TopicPartition::new(name, partition.partition)).collect()
 }
 
 impl Groups {
     /// Schedules the moves that a log needs if it is more recent than the metadata.
     pub(super) fn check_loaded_keys(&mut self) {
-        if self.groups.keys().any(|group| self.offsets.group_offsets(group).keys().any(is_hidden)) {
+        if self.groups.keys().any(|group| self.offsets.group_offsets(group).keys().any(is_deleted))
+        {
             self.moves = Moves::Due;
         }
     }
@@ -201,7 +202,7 @@ impl Groups {
         }
         // Two topics may have exchanged their names, so this offset steps aside first.
         if stored.get(&target).is_some_and(|it| it.misplaced(&target, image).is_some()) {
-            target.topic = hidden_name(&key.topic, topic.id);
+            target.topic = deleted_name(&key.topic, topic.id);
             if target == *key {
                 return None;
             }

@@ -147,7 +147,7 @@ proptest! {
         for (number, (step, name, choice)) in (1..).zip(steps) {
             let name = NAMES[name];
             let controller = Controller::new(&model.image, &model.settings);
-            let id = model.image.hidden_topics().nth(choice).map_or(TopicId::ZERO, |it| it.id);
+            let id = model.image.deleted_topics().nth(choice).map_or(TopicId::ZERO, |it| it.id);
             let undelete = Undelete { id, name: name.into(), may_swap: true, ..Undelete::default() };
             let records = match step {
                 0 => vec![Record::Topic { id: wire::Uuid([number; 16]), name: name.into() }],
@@ -168,8 +168,8 @@ proptest! {
         (0..8).for_each(|_| model.tick());
         prop_assert_eq!(model.groups.moves, Moves::None);
         let _ = model.groups.expire(Now { wall_ms: i64::MAX, ..NOW });
-        let hidden = model.image.hidden_topics().filter(|it| model.expected.contains_key(&it.id));
-        prop_assert_eq!(model.groups.offsets.group_offsets("g").len(), hidden.count(), "those do not expire");
+        let deleted = model.image.deleted_topics().filter(|it| model.expected.contains_key(&it.id));
+        prop_assert_eq!(model.groups.offsets.group_offsets("g").len(), deleted.count(), "those do not expire");
     }
 }
 
@@ -190,5 +190,5 @@ fn an_offset_returns_if_restored_metadata_lacks_the_deletion() {
     model.write(effects);
     model.check();
     model.tick();
-    assert!(!model.groups.offsets.group_offsets("g").keys().any(is_hidden));
+    assert!(!model.groups.offsets.group_offsets("g").keys().any(is_deleted));
 }

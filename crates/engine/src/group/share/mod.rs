@@ -195,7 +195,7 @@ impl Groups {
         let partitions = self.share_groups().flat_map(|(id, group)| {
             let archiving = group.partitions.iter().filter(|((topic, _), it)| {
                 it.snapshot.is_archiving()
-                    && self.cluster.image().topic_by_id(*topic).is_none_or(|it| !it.is_hidden())
+                    && self.cluster.image().topic_by_id(*topic).is_none_or(|it| !it.is_deleted())
             });
             archiving.map(|(key, _)| (Arc::clone(id), *key))
         });

@@ -97,7 +97,7 @@ impl Image {
                     Footprint::partition(partition).presence_change(false, existing.is_none())
                 }
                 Record::Config { resource: Resource::Topic(name), key, value: Some(value) }
-                    if self.topic_or_hidden(name).is_none() =>
+                    if self.topic_or_deleted(name).is_none() =>
                 {
                     Footprint::entry(&[name, key, value])
                 }
@@ -114,7 +114,7 @@ impl Image {
             growth = growth.plus(change);
         }
         // Deleted topics may fill the budget for a day, and must not prevent an ACL or a password meanwhile.
-        let is_crowded_out = growth.replicas == 0 && !self.hidden_topics.is_empty();
+        let is_crowded_out = growth.replicas == 0 && !self.deleted_topics.is_empty();
         let reserve = match (may_use_reserve, is_crowded_out) {
             (true, _) => limit / 4,
             (false, true) => limit / 8,
@@ -134,7 +134,7 @@ impl Image {
         let change = match record {
             Record::Topic { id, name } => {
                 let is_new =
-                    self.topic_by_id(*id).is_none() && self.topic_or_hidden(name).is_none();
+                    self.topic_by_id(*id).is_none() && self.topic_or_deleted(name).is_none();
                 is_new.then_some(Footprint::from_bytes(TOPIC_BYTES))
             }
             Record::RemoveTopic { id } => self
@@ -159,7 +159,7 @@ impl Image {
                 })
             }
             Record::Config { resource: Resource::Topic(name), .. }
-                if self.topic_or_hidden(name).is_none() =>
+                if self.topic_or_deleted(name).is_none() =>
             {
                 None
             }

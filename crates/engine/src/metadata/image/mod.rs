@@ -21,7 +21,7 @@ pub use mirror_history::{
     Adoption, CommonEnd, FormerMirror, LinkHistory, MirrorHistory, MirrorPart, TombstoneRetention,
 };
 pub use mirrors::{Mirror, MirrorLink, ProducerIdJump, Promotion};
-pub use name_history::{Deletion, FormerName, NameHistory, hidden_name, visible_name};
+pub use name_history::{Deletion, FormerName, NameHistory, deleted_name, visible_name};
 pub use partition::{LogTruncation, Partition};
 pub use topics::{Topic, TopicChange};
 
@@ -54,11 +54,11 @@ pub struct Image {
     similar_names: OrdSet<(Arc<str>, Arc<str>)>,
     /// The log names and former names of the topics that have a [`NameHistory`], in lowercase.
     other_names: OrdSet<(Arc<str>, TopicId)>,
-    /// The topics that are deleted but kept, by the time of their deletion.
-    hidden_topics: OrdSet<(i64, TopicId)>,
+    /// The deleted topics, by the time of their deletion.
+    deleted_topics: OrdSet<(i64, TopicId)>,
     owners: OrdMap<Object, Arc<Ownership>>,
-    /// The most recently deleted topics, oldest first. See [`Image::deleted_topics`].
-    deleted_topics: Arc<VecDeque<TopicId>>,
+    /// The most recently purged topics, oldest first. See [`Image::purged_topics`].
+    purged_topics: Arc<VecDeque<TopicId>>,
     pending_remote_deletions: Arc<BTreeSet<TopicId>>,
     configs: OrdMap<Resource, Arc<Properties>>,
     /// The number of partitions in all topics.
@@ -203,7 +203,7 @@ impl Image {
             records.push(Record::ClusterIncarnation { incarnation: self.incarnation });
         }
         // Older versions ignore these, because the topics do not exist.
-        records.extend(self.deleted_topics.iter().map(|id| Record::RemoveTopic { id: *id }));
+        records.extend(self.purged_topics.iter().map(|id| Record::RemoveTopic { id: *id }));
         for topic in self.topics() {
             records.push(Record::Topic { id: topic.id, name: topic.name.clone() });
             records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {

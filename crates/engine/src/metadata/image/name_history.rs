@@ -1,7 +1,8 @@
-//! Topics that are deleted but kept, and the names that topics have had (ADR 0044).
+//! Deleted topics, and the names that topics have had (ADR 0044).
 //!
-//! Such a topic is *hidden*: its name is `NAME~ID`, which no client can give to a topic. It is replicated, moved and
-//! tiered like any other. The directories of a topic are never renamed.
+//! A deleted topic can come back until it is purged. Its name is `NAME~ID`, which no client can
+//! give to a topic. It is replicated, moved and tiered like any other. The directories of a topic
+//! are never renamed.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::ids::TopicId;
 use crate::metadata::record::Resource;
 use crate::security::{Acls, Requester};
 
-/// Separates the former name of a hidden topic from its ID.
+/// Separates the former name of a deleted topic from its ID.
 const ID_SEPARATOR: char = '~';
 
 /// The names of a topic that was deleted at some time, or that shares its name with such a topic.
@@ -26,7 +27,7 @@ pub struct NameHistory {
     pub former_names: Vec<FormerName>,
     /// When it was undeleted. The retention of its groups' offsets starts again then.
     pub returned_at_ms: Option<i64>,
-    /// Set while it is hidden.
+    /// Set while it is deleted.
     pub deletion: Option<Deletion>,
 }
 
@@ -55,12 +56,12 @@ pub struct Deletion {
     pub acls: Vec<Arc<Acl>>,
 }
 
-/// Returns the name that a topic has while it is hidden.
-pub fn hidden_name(name: &str, id: TopicId) -> Arc<str> {
+/// Returns the *deleted name* of a topic, which it has while it is deleted.
+pub fn deleted_name(name: &str, id: TopicId) -> Arc<str> {
     format!("{}{ID_SEPARATOR}{id}", visible_name(name)).into()
 }
 
-/// Returns the former name within a [hidden name](hidden_name). Other names stay as they are.
+/// Returns the former name within a [deleted name](deleted_name). Other names stay as they are.
 pub fn visible_name(name: &str) -> &str {
     name.split_once(ID_SEPARATOR).map_or(name, |(name, _)| name)
 }
@@ -73,13 +74,13 @@ impl NameHistory {
 }
 
 impl Topic {
-    /// Returns the deletion, while the topic is hidden.
+    /// Returns the deletion, while the topic is deleted.
     pub fn deletion(&self) -> Option<&Deletion> {
         self.history.as_ref()?.deletion.as_ref()
     }
 
-    /// Whether the topic is deleted but kept.
-    pub fn is_hidden(&self) -> bool {
+    /// Whether the topic is deleted, and can come back.
+    pub fn is_deleted(&self) -> bool {
         self.deletion().is_some()
     }
 
@@ -98,7 +99,7 @@ impl Topic {
         self.history.as_ref().map_or(&[], |it| &it.former_names)
     }
 
-    /// Whether the topic is hidden, and the requester could perform the operation at its deletion.
+    /// Whether the topic is deleted, and the requester could perform the operation at its deletion.
     pub fn was_allowed(&self, requester: &Requester<'_>, operation: Operation) -> bool {
         let Some(deletion) = self.deletion() else { return false };
         let mut acls = Acls::default();
@@ -134,7 +135,7 @@ impl Image {
             ..Arc::unwrap_or_clone(old)
         };
         self.other_names.extend(history.iter().flat_map(|it| it.index_keys(id)));
-        self.hidden_topics.extend(topic.deletion().map(|it| (it.deleted_at_ms, id)));
+        self.deleted_topics.extend(topic.deletion().map(|it| (it.deleted_at_ms, id)));
         self.topic_names_by_id.insert(id, Arc::clone(name));
         self.similar_names.insert(collision_entry(name));
         self.topics.insert(Arc::clone(name), Arc::new(topic));
@@ -145,27 +146,27 @@ impl Image {
             self.other_names.remove(&key);
         }
         if let Some(deletion) = topic.deletion() {
-            self.hidden_topics.remove(&(deletion.deleted_at_ms, topic.id));
+            self.deleted_topics.remove(&(deletion.deleted_at_ms, topic.id));
         }
     }
 
-    /// Returns the topics that are deleted but kept, in the order of their deletion.
-    pub fn hidden_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.hidden_topics.iter().filter_map(|(_, id)| self.topic_by_id(*id))
+    /// Returns the deleted topics, in the order of their deletion.
+    pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.deleted_topics.iter().filter_map(|(_, id)| self.topic_by_id(*id))
     }
 
     /// Returns the topics that clients see, in name order.
     pub fn visible_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.topics().filter(|it| !it.is_hidden())
+        self.topics().filter(|it| !it.is_deleted())
     }
 
-    /// Returns a topic by ID, unless it is hidden.
+    /// Returns a topic by ID, unless it is deleted.
     pub fn visible_topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.topic_by_id(id).filter(|it| !it.is_hidden())
+        self.topic_by_id(id).filter(|it| !it.is_deleted())
     }
 
-    /// Like [`Self::topic`], but also accepts a hidden name.
-    pub fn topic_or_hidden(&self, name: &str) -> Option<&Arc<Topic>> {
+    /// Like [`Self::topic`], but also accepts a deleted name.
+    pub fn topic_or_deleted(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
 
@@ -205,7 +206,7 @@ impl Image {
         !self.other_names.is_empty()
     }
 
-    /// Whether a topic may have been hidden or undeleted since an `older` image.
+    /// Whether a topic may have been deleted or undeleted since an `older` image.
     pub fn may_have_renamed(&self, older: &Self) -> bool {
         self.has_name_histories() && !self.other_names.ptr_eq(&older.other_names)
     }

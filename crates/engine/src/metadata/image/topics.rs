@@ -13,8 +13,8 @@ use crate::metadata::names::metric_name;
 use crate::metadata::record::Resource;
 use crate::tier::ManifestPointer;
 
-/// How many deleted topics are remembered for brokers that were down at the time.
-const DELETED_TOPICS_MAX: usize = 4096;
+/// How many purged topics are remembered for brokers that were down at the time.
+const PURGED_TOPICS_MAX: usize = 4096;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,11 +111,11 @@ impl Image {
     }
 
     pub(super) fn remove_topic(&mut self, id: TopicId) {
-        let deleted = Arc::make_mut(&mut self.deleted_topics);
-        if deleted.len() == DELETED_TOPICS_MAX {
-            deleted.pop_front();
+        let purged = Arc::make_mut(&mut self.purged_topics);
+        if purged.len() == PURGED_TOPICS_MAX {
+            purged.pop_front();
         }
-        deleted.push_back(id);
+        purged.push_back(id);
         let Some(name) = self.topic_names_by_id.remove(&id) else { return };
         let removed = self.topics.remove(&name).expect("every indexed name has a topic");
         self.partitions -= removed.partitions.len();
@@ -127,16 +127,16 @@ impl Image {
         }
     }
 
-    /// Returns the most recently deleted topics. Only this proves a deletion: a topic can also be
+    /// Returns the most recently purged topics. Only this proves a purge: a topic can also be
     /// absent because a quorum recovery or a restore has lost it.
-    pub fn deleted_topics(&self) -> impl Iterator<Item = TopicId> {
+    pub fn purged_topics(&self) -> impl Iterator<Item = TopicId> {
         // A restore creates topics with their former IDs.
-        self.deleted_topics.iter().copied().filter(|id| self.topic_by_id(*id).is_none())
+        self.purged_topics.iter().copied().filter(|id| self.topic_by_id(*id).is_none())
     }
 
-    /// Returns a topic by name, unless it is hidden.
+    /// Returns a topic by name, unless it is deleted.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.topics.get(name).filter(|it| !it.is_hidden())
+        self.topics.get(name).filter(|it| !it.is_deleted())
     }
 
     /// Returns the topic names that differ from `name` only in case, periods and underscores.
@@ -146,12 +146,12 @@ impl Image {
         entries.take_while(move |(other, _)| *other == key).map(|(_, name)| &**name)
     }
 
-    /// Returns a topic by ID, even if it is hidden. For a client, use [`Self::visible_topic_by_id`].
+    /// Returns a topic by ID, even if it is deleted. For a client, use [`Self::visible_topic_by_id`].
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics.get(self.topic_names_by_id.get(&id)?)
     }
 
-    /// Returns all topics in name order, including the hidden ones.
+    /// Returns all topics in name order, including the deleted ones.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
@@ -172,7 +172,7 @@ impl Image {
 
     /// Returns the number of topics that clients see.
     pub fn topic_count(&self) -> usize {
-        self.topics.len() - self.hidden_topics.len()
+        self.topics.len() - self.deleted_topics.len()
     }
 
     /// Returns the number of partitions in the cluster.
@@ -203,7 +203,7 @@ impl Image {
             | DiffItem::Update { new: (resource, _), .. }
             | DiffItem::Remove(resource, _)) = item;
             if let Resource::Topic(name) = resource {
-                changed.extend(self.topic_or_hidden(name).map(|topic| (&topic.name, topic)));
+                changed.extend(self.topic_or_deleted(name).map(|topic| (&topic.name, topic)));
             }
         }
         changes.extend(changed.into_values().cloned().map(TopicChange::Set));

@@ -175,7 +175,7 @@ impl MirrorAcls<'_> {
         let with_copied: BTreeSet<&str> =
             mirror.copied_acls.iter().filter_map(|acl| topic_of(acl)).collect();
         let topics = self.image.topics().filter(|topic| match &topic.link {
-            _ if topic.is_hidden() && self.image.topic(topic.visible_name()).is_some() => false,
+            _ if topic.is_deleted() && self.image.topic(topic.visible_name()).is_some() => false,
             Some(link) if link.mirror.is_empty() => with_copied.contains(topic.visible_name()),
             Some(link) => *link.mirror == *name,
             None => false,
@@ -188,7 +188,7 @@ impl MirrorAcls<'_> {
         let replaced: BTreeSet<&str> = self
             .image
             .topics()
-            .filter(|topic| topic.is_hidden() && topic.link.is_some())
+            .filter(|topic| topic.is_deleted() && topic.link.is_some())
             .map(|topic| topic.visible_name())
             .filter(|name| self.image.topic(name).is_some_and(|topic| topic.link.is_none()))
             .collect();

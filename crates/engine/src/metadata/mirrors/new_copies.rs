@@ -130,7 +130,7 @@ impl MirrorAcls<'_> {
         let Some(link) = &source.former_link else { return Ok(()) };
         let name = &source.name;
         let deletion = self.image.topic_by_id(link.source_id).and_then(|topic| topic.deletion());
-        let was_purged = self.image.deleted_topics().any(|id| id == link.source_id);
+        let was_purged = self.image.purged_topics().any(|id| id == link.source_id);
         let is_reversal = mirror.spec.acls && mirror.spec.adopt_existing;
         let in_source = match acls {
             SourceAcls::Read(acls) if is_reversal || was_purged || deletion.is_some() => {

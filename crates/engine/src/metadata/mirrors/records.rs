@@ -61,7 +61,7 @@ pub(in crate::metadata) fn mirror_history_removals(image: &Image, level: i16) ->
         records.extend(mirror_record(image, name, Mirror { history, ..Mirror::clone(mirror) }));
     }
     // A lower level removes the links themselves.
-    for topic in image.topics().chain(image.hidden_topics()).filter(|_| level >= LEVEL_MIRRORS) {
+    for topic in image.topics().chain(image.deleted_topics()).filter(|_| level >= LEVEL_MIRRORS) {
         if let Some(link) = &topic.link {
             let history = LinkHistory::default();
             records.extend(link_record(

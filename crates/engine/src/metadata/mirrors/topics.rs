@@ -218,10 +218,10 @@ impl MirrorTopics<'_> {
         }
     }
 
-    /// Returns the overrides that no mirror has set, such as the tiering, of the last copy that was deleted and is still kept.
+    /// Returns the overrides that no mirror has set, such as the tiering, of the last deleted copy.
     fn own_settings_of_deleted(&self, source: &SourceTopic) -> Properties {
         let copies = self.image.formerly_named(&source.name).into_iter().filter(|(topic, _)| {
-            topic.is_hidden() && topic.link.as_ref().is_some_and(|link| link.is_from(source.id))
+            topic.is_deleted() && topic.link.as_ref().is_some_and(|link| link.is_from(source.id))
         });
         let Some((topic, _)) = copies.max_by_key(|(_, deleted_at_ms)| *deleted_at_ms) else {
             return Properties::new();

@@ -74,7 +74,7 @@ impl ReplicationControl<'_> {
         requested.dedup();
         let mut decision = Decision::reply_only(Vec::new());
         for (name, index) in requested {
-            let topic = self.image.topic_or_hidden(&name);
+            let topic = self.image.topic_or_deleted(&name);
             let found = topic.and_then(|topic| Some((topic, topic.partition(index)?)));
             let result = found.ok_or(ElectLeaderError::UnknownPartition);
             let result = result.and_then(|(topic, partition)| {

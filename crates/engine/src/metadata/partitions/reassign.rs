@@ -87,7 +87,7 @@ impl ReplicationControl<'_> {
         let mut decision = Decision::reply_only(Vec::with_capacity(requests.len()));
         for request in requests {
             let key = (request.topic, request.index);
-            let result = match self.image.topic_or_hidden(&key.0) {
+            let result = match self.image.topic_or_deleted(&key.0) {
                 _ if !seen.insert(key.clone()) => Err(ReassignError::Duplicate),
                 None => Err(ReassignError::UnknownPartition),
                 Some(topic) => self

@@ -179,7 +179,8 @@ impl<'a> UncleanRecovery<'a> {
         requested.dedup();
         let mut decision = Decision::reply_only(Vec::new());
         for (name, index) in requested {
-            let topic = self.image.topic_or_hidden(&name).ok_or(ElectLeaderError::UnknownPartition);
+            let topic =
+                self.image.topic_or_deleted(&name).ok_or(ElectLeaderError::UnknownPartition);
             let result = topic.and_then(|topic| {
                 let reports = reports.get(&(topic.id, index)).map_or(&[][..], Vec::as_slice);
                 let (partition, outcome) = self.elect_on_request(topic, index, reports)?;

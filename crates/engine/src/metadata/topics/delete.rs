@@ -1,4 +1,5 @@
-//! The controller's handling of DeleteTopics: it erases a topic, or hides it for a time (ADR 0044).
+//! The controller's handling of DeleteTopics: a deleted topic is purged at once, or can come back
+//! for a time (ADR 0044).
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use wire::ownership::{Change, Object, ObjectKind};
 use crate::ids::{LeaderEpoch, TopicId};
 use crate::metadata::decision::Decision;
 use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
-use crate::metadata::image::{Deletion, FormerName, NameHistory, Partition, Topic, hidden_name};
+use crate::metadata::image::{Deletion, FormerName, NameHistory, Partition, Topic, deleted_name};
 use crate::metadata::internal::is_internal;
 use crate::metadata::ownership::Refusal;
 use crate::metadata::record::Record;
@@ -84,14 +85,14 @@ impl TopicDeletion<'_> {
         decision
     }
 
-    /// Returns the records that hide a topic for `retention_ms`, or erase it if that is 0.
+    /// Returns the records that delete a topic for `retention_ms`, or purge it if that is 0.
     pub(super) fn deletion_records(
         &self,
         topic: &Topic,
         retention_ms: i64,
         now_ms: i64,
     ) -> Result<Vec<Record>, DeleteTopicError> {
-        assert!(!topic.is_hidden(), "a topic is deleted once");
+        assert!(!topic.is_deleted(), "a topic is deleted once");
         if !self.settings.broker.delete_topic_enable {
             return Err(DeleteTopicError::Disabled);
         }
@@ -124,7 +125,7 @@ impl TopicDeletion<'_> {
             returned_at_ms: None,
             deletion: Some(deletion),
         };
-        let mut records = rename_records(topic, hidden_name(&topic.name, topic.id), history);
+        let mut records = rename_records(topic, deleted_name(&topic.name, topic.id), history);
         // Its mirror starts again with a new topic.
         if let Some(link) = &topic.link {
             records.push(Record::MirrorLink {
@@ -169,7 +170,7 @@ pub(super) fn erase_records(topic: &Topic) -> Vec<Record> {
     records
 }
 
-/// Returns the records that hide or undelete a topic. New leader epochs end the requests and queue locks that clients
+/// Returns the records that delete or undelete a topic. New leader epochs end the requests and queue locks that clients
 /// have under the old name.
 pub(super) fn rename_records(topic: &Topic, name: Arc<str>, history: NameHistory) -> Vec<Record> {
     assert_eq!(history.log_name, *topic.log_name(), "directories are never renamed");

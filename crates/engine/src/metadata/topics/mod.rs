@@ -64,7 +64,7 @@ impl PartitionBudget {
         let limit = settings.broker.max_partitions;
         Self {
             in_request: 0,
-            has_deleted_topics: image.hidden_topics().next().is_some(),
+            has_deleted_topics: image.deleted_topics().next().is_some(),
             in_cluster: image.partition_count(),
             cluster_limit: usize::try_from(limit).expect("the setting is at least 1"),
         }

@@ -1,4 +1,4 @@
-//! Erases topics that are deleted but kept: on request, or at their deadline.
+//! Purges deleted topics: on request, or at their deadline.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use crate::metadata::record::Record;
 const EXPIRED_MAX: usize = 256;
 
 impl TopicDeletion<'_> {
-    /// Erases a deleted topic, and returns its hidden name.
+    /// Purges a deleted topic, and returns its deleted name.
     pub fn purge_topic(&self, id: TopicId) -> Decision<Result<Arc<str>, UndeleteError>> {
-        let checked = self.find_hidden(id).and_then(|(topic, deletion)| {
+        let checked = self.find_deleted(id).and_then(|(topic, deletion)| {
             let facts = Facts { ownership: deletion.ownership.as_deref(), ..Facts::default() };
             let object = Object::new(ObjectKind::Topic, topic.visible_name());
             decide(self.actor, &object, Change::Delete, &facts)
@@ -34,11 +34,12 @@ impl TopicDeletion<'_> {
         }
     }
 
-    /// Erases the topics whose time is up, and returns their hidden names. Sets the deadlines that a recovery has cleared.
+    /// Purges the topics whose time is up, and returns their deleted names. Sets the deadlines that
+    /// a recovery has cleared.
     pub fn purge_expired_topics(&self, now_ms: i64) -> Decision<Vec<Arc<str>>> {
         let mut decision = Decision::reply_only(Vec::new());
-        for topic in self.image.hidden_topics() {
-            let deletion = topic.deletion().expect("a hidden topic has a deletion");
+        for topic in self.image.deleted_topics() {
+            let deletion = topic.deletion().expect("a deleted topic has a deletion");
             match deletion.purge_at_ms {
                 None => decision.records.push(deadline_record(
                     topic,
@@ -58,13 +59,13 @@ impl TopicDeletion<'_> {
 impl Image {
     /// Returns the records that clear the deadlines of all deleted topics.
     pub(in crate::metadata) fn cleared_deadlines(&self) -> impl Iterator<Item = Record> {
-        self.hidden_topics().map(|topic| deadline_record(topic, None))
+        self.deleted_topics().map(|topic| deadline_record(topic, None))
     }
 }
 
 fn deadline_record(topic: &Topic, purge_at_ms: Option<i64>) -> Record {
-    let mut history = NameHistory::clone(topic.history.as_ref().expect("the topic is hidden"));
-    history.deletion.as_mut().expect("the topic is hidden").purge_at_ms = purge_at_ms;
+    let mut history = NameHistory::clone(topic.history.as_ref().expect("the topic is deleted"));
+    history.deletion.as_mut().expect("the topic is deleted").purge_at_ms = purge_at_ms;
     Record::RenameTopic {
         id: topic.id,
         name: Arc::clone(&topic.name),

@@ -1,4 +1,4 @@
-//! Brings back a topic that is deleted but kept (ADR 0044).
+//! Brings back a deleted topic (ADR 0044).
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub struct Undelete {
     pub id: TopicId,
     /// The name under which it returns.
     pub name: Arc<str>,
-    /// Whether to delete the topic that has this name now. That topic is kept too.
+    /// Whether to delete the topic that has this name now. That topic can come back too.
     pub may_swap: bool,
     /// Overrides that apply before retention resumes.
     pub settings: Properties,
@@ -84,7 +84,7 @@ impl TopicDeletion<'_> {
         }
     }
 
-    pub(super) fn find_hidden(&self, id: TopicId) -> Result<(&Topic, &Deletion), UndeleteError> {
+    pub(super) fn find_deleted(&self, id: TopicId) -> Result<(&Topic, &Deletion), UndeleteError> {
         let topic = self.image.topic_by_id(id).ok_or(UndeleteError::NotFound)?;
         Ok((topic, topic.deletion().ok_or(UndeleteError::NotFound)?))
     }
@@ -100,7 +100,7 @@ impl TopicDeletion<'_> {
         if successor.is_some_and(|it| it.id == request.id && !it.former_names().is_empty()) {
             return Ok(Vec::new());
         }
-        let (topic, deletion) = self.find_hidden(request.id)?;
+        let (topic, deletion) = self.find_deleted(request.id)?;
         if is_internal(name) {
             return Err(
                 CreateTopicError::InvalidRequest("the name is that of an internal topic").into()

@@ -1,4 +1,4 @@
-//! Tests of hiding, undeleting and purging topics.
+//! Tests of deleting, undeleting and purging topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,8 +49,8 @@ fn undelete(
     cluster.run(|c| c.topic_deletion().undelete_topic(&request, &Disks::default()))
 }
 
-fn hidden(cluster: &Cluster) -> Vec<&str> {
-    cluster.image.hidden_topics().map(|it| it.visible_name()).collect()
+fn deleted(cluster: &Cluster) -> Vec<&str> {
+    cluster.image.deleted_topics().map(|it| it.visible_name()).collect()
 }
 
 fn lower_level(cluster: &mut Cluster) -> bool {
@@ -70,7 +70,7 @@ fn new_partitions_displace_no_deleted_topic() {
         delete(&mut cluster, name, number.cast_signed()).unwrap();
     }
     assert_eq!(create(&mut cluster, "new", 1, 4), None);
-    assert_eq!(hidden(&cluster), ["c", "b", "a"]);
+    assert_eq!(deleted(&cluster), ["c", "b", "a"]);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_deletion_stores_few_acls() {
         .map(|it| wire::acl::Acl::from_parts([2, 3, 3, 3], ["a", &format!("User:{it}"), "*"]));
     cluster.run(|c| c.security().create_acls(acls.collect()));
     delete(&mut cluster, "a", 0).unwrap();
-    let stored = &cluster.image.hidden_topics().next().unwrap().deletion().unwrap().acls;
+    let stored = &cluster.image.deleted_topics().next().unwrap().deletion().unwrap().acls;
     assert!(stored.iter().map(|it| it.permission).eq([wire::acl::Permission::Deny]));
 }
 
@@ -94,7 +94,7 @@ fn reading_and_deleting_stay_separate_rights() {
         .map(|(operation, user)| Acl::from_parts([2, 3, operation, 3], ["a", user, "*"]));
     cluster.run(|c| c.security().create_acls(acls.into()));
     delete(&mut cluster, "a", 0).unwrap();
-    let topic = cluster.image.hidden_topics().next().unwrap();
+    let topic = cluster.image.deleted_topics().next().unwrap();
     for (principal, expected) in [("User:reader", [true, false]), ("User:eraser", [false, true])] {
         let requester = crate::security::Requester {
             principal,
@@ -178,7 +178,7 @@ proptest! {
         for (number, (step, name, choice)) in (1_u64..).zip(steps) {
             let name = ["a.b", "a_b", "c", &long][name];
             let before = cluster.image.clone();
-            let id = before.hidden_topics().nth(choice).map_or(TopicId::ZERO, |it| it.id);
+            let id = before.deleted_topics().nth(choice).map_or(TopicId::ZERO, |it| it.id);
             match step {
                 0 | 1 => if let Some(id) = create(&mut cluster, name, 1, number) {
                     created.insert(id, (cluster.image.topic(name).unwrap().log_name().clone(), number.to_string()));
@@ -194,7 +194,7 @@ proptest! {
             let image = &cluster.image;
             for change in image.changed_topics(&before) {
                 if let TopicChange::Removed(topic) = change {
-                    prop_assert!(topic.is_hidden() && step > 5);
+                    prop_assert!(topic.is_deleted() && step > 5);
                 }
             }
             for topic in image.topics() {

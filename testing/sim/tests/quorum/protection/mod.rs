@@ -1,4 +1,4 @@
-//! Tests of owners, and of topics that are deleted but kept.
+//! Tests of owners, and of deleted topics.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -125,12 +125,12 @@ fn clients_see_an_ordinary_deletion() {
         assert!(
             admin.describe_log_dirs(1).await.unwrap().iter().all(|it| it.partitions.is_empty())
         );
-        let hidden_name = admin.deleted_topics().await.unwrap().topics[0].current_name.clone();
+        let deleted_name = admin.deleted_topics().await.unwrap().topics[0].current_name.clone();
         let partitions =
             vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
         let topic = FetchTopic {
             topic_id: id,
-            topic: hidden_name.clone(),
+            topic: deleted_name.clone(),
             partitions,
             ..Default::default()
         };
@@ -141,11 +141,11 @@ fn clients_see_an_ordinary_deletion() {
             matches!(code, Some(ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition)),
             "{code:?}"
         );
-        assert!(admin.delete_topic(&hidden_name).await.is_err());
-        assert!(admin.create_partitions(&hidden_name, 2, false).await.is_err());
+        assert!(admin.delete_topic(&deleted_name).await.is_err());
+        assert!(admin.create_partitions(&deleted_name, 2, false).await.is_err());
         assert!(
             admin
-                .delete_records(&[(client::TopicPartition::new(&*hidden_name, 0), -1)].into())
+                .delete_records(&[(client::TopicPartition::new(&*deleted_name, 0), -1)].into())
                 .await
                 .is_err()
         );
@@ -182,7 +182,7 @@ fn retention_waits_while_a_topic_is_deleted_also_across_a_restart() {
 }
 
 #[test]
-fn restore_keeps_a_deleted_topic_hidden_even_after_its_deadline() {
+fn restore_does_not_purge_a_deleted_topic_even_after_its_deadline() {
     run_with(8312, &[&SETTINGS[..], &[(ONE_DAY.0, "600000")]].concat(), async |cluster| {
         cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[("klamm.remote.copy.max.lag.ms", "5000")]).await;

@@ -35,7 +35,7 @@ impl Cluster {
         self.image.security().acls.iter().map(|acl| Acl::clone(acl)).collect()
     }
 
-    fn hide_copy(&mut self) -> TopicId {
+    fn delete_copy(&mut self) -> TopicId {
         self.settings = Settings::resolve(
             [("klamm.deleted.topic.retention.ms".to_owned(), "1000".to_owned())].into(),
         )
@@ -43,8 +43,8 @@ impl Cluster {
         self.run(|it| it.topic_deletion().delete_topics(vec![TopicRef::Name("t".into())], 5))[0].id
     }
 
-    fn hide_and_undelete_copy(&mut self) {
-        let undelete = Undelete { id: self.hide_copy(), name: "t".into(), ..Undelete::default() };
+    fn delete_and_undelete_copy(&mut self) {
+        let undelete = Undelete { id: self.delete_copy(), name: "t".into(), ..Undelete::default() };
         self.run(|it| it.topic_deletion().undelete_topic(&undelete, &Disks::default())).unwrap();
     }
 
@@ -81,7 +81,7 @@ fn an_undeleted_copy_keeps_its_acls() {
     let mut cluster = Cluster::mirroring();
     let denial = [acl("guest", Permission::Deny)];
     cluster.sync_acls(Some(1), &denial, false);
-    cluster.hide_and_undelete_copy();
+    cluster.delete_and_undelete_copy();
     assert_eq!(cluster.sync_acls(Some(1), &denial, false), denial);
 }
 
@@ -89,7 +89,7 @@ fn an_undeleted_copy_keeps_its_acls() {
 fn an_undeleted_copy_is_not_adopted_for_another_topic() {
     let mut cluster = Cluster::mirroring();
     cluster.follow_again();
-    cluster.hide_and_undelete_copy();
+    cluster.delete_and_undelete_copy();
     assert_eq!(cluster.sync(source_topic(2, 2, "1000")), [ProblemReason::TopicNotMirrored]);
     assert_eq!(cluster.sync(source_topic(1, 2, "1000")), []);
 }
@@ -99,7 +99,7 @@ fn a_topic_that_is_copied_again_keeps_its_own_settings() {
     let mut cluster = Cluster::mirroring();
     cluster.set("retention.ms", "9000");
     cluster.set("local.retention.ms", "7000");
-    cluster.hide_copy();
+    cluster.delete_copy();
     cluster.sync(SourceTopic { random_bits: [9, 9], ..source_topic(1, 2, "1000") });
     assert_eq!(cluster.image.config(&Resource::Topic("t".into()))["local.retention.ms"], "7000");
     assert_eq!(cluster.retention(), "9000");
@@ -159,7 +159,7 @@ fn a_deleted_copy_keeps_its_denials() {
     let mut cluster = Cluster::mirroring();
     let denial = [acl("guest", Permission::Deny)];
     cluster.sync_acls(Some(1), &denial, false);
-    cluster.hide_copy();
+    cluster.delete_copy();
     assert_eq!(cluster.sync_acls(None, &[], false), denial);
     cluster.create("t", 1, 1);
     assert_eq!(cluster.sync_acls(None, &[], false), denial, "a swap can bring it back");
@@ -170,7 +170,7 @@ fn a_replaced_copy_keeps_its_last_acl_if_it_would_be_open_without_it() {
     let mut cluster = Cluster::mirroring();
     let grant = [acl("owner", Permission::Allow)];
     cluster.sync_acls(Some(1), &grant, true);
-    cluster.hide_copy();
+    cluster.delete_copy();
     cluster.create("t", 1, 1);
     assert_eq!(cluster.sync_acls(None, &[], true), grant);
     assert_eq!(cluster.sync_acls(None, &[], false), []);
@@ -208,7 +208,7 @@ fn a_new_copy_that_a_local_acl_opens_gets_its_denials_first() {
 fn a_reversed_mirror_does_not_return_a_topic_to_whoever_has_its_name_now() {
     for (is_purged, is_recreated) in [(false, false), (true, false), (true, true)] {
         let mut cluster = Cluster::mirroring();
-        let link = MirrorLink { source_id: cluster.hide_copy(), ..Default::default() };
+        let link = MirrorLink { source_id: cluster.delete_copy(), ..Default::default() };
         if is_purged {
             cluster.run(|it| it.topic_deletion().purge_topic(link.source_id)).unwrap();
         }
@@ -239,7 +239,7 @@ fn an_undeleted_copy_remembers_where_it_diverged() {
     cluster.follow_again();
     cluster.sync(source_topic(1, 2, "1000"));
     cluster.stop_at(0);
-    cluster.hide_and_undelete_copy();
+    cluster.delete_and_undelete_copy();
     cluster.sync(source_topic(1, 2, "1000"));
     assert_eq!(cluster.link().common_end(0).map(|end| end.offset), Some(0));
 }
