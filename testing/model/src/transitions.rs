@@ -58,15 +58,7 @@ impl Replication {
             }
             Action::Start(idx) => self.start(state, idx),
             Action::Heartbeat(idx) => self.send_heartbeat(state, idx),
-            Action::Fence(idx) => {
-                let id = state.nodes[idx].id;
-                let is_alive = state.nodes[idx].process.is_some();
-                state.budget.fencings -= u8::from(is_alive);
-                let epoch = state.metadata.broker(id).epoch;
-                let fence = |c: Controller<'_>| c.brokers().fence_broker(id, epoch, true);
-                let reply = state.metadata.decide(&self.settings, self.mutant, fence);
-                reply.expect("the broker is registered");
-            }
+            Action::Fence(idx) => self.fence(state, idx),
             Action::Stop(idx) => {
                 state.budget.stops -= 1;
                 state.node_mut(idx).process.as_mut().expect("the broker is running").is_stopping =
@@ -96,17 +88,7 @@ impl Replication {
                 state.budget.elections -= 1;
                 self.elect(state, ElectionType::Preferred);
             }
-            Action::Reassign(idx) => {
-                state.budget.reassignments -= 1;
-                let target = state.metadata.toggled_replicas(state.nodes[idx].id);
-                let replicas = target.iter().map(|id| id.0).collect();
-                let (topic, index) = (TOPIC_NAME.to_owned(), 0);
-                let reassignment = Reassignment { topic, index, replicas: Some(replicas) };
-                let alter = |c: Controller<'_>| {
-                    c.replication().alter_reassignments(vec![reassignment], true)
-                };
-                state.metadata.decide(&self.settings, self.mutant, alter);
-            }
+            Action::Reassign(idx) => self.reassign(state, idx),
             Action::RemoveFromIsr => {
                 let isr_removals =
                     state.metadata.pending_isr_removals(&state.nodes, &self.settings);
@@ -125,6 +107,29 @@ impl Replication {
         self.record_flushed(state);
         self.apply_metadata_eagerly(state);
         self.normalize(state);
+    }
+
+    /// Lets a broker's session expire.
+    fn fence(&self, state: &mut State, idx: usize) {
+        let id = state.nodes[idx].id;
+        let is_alive = state.nodes[idx].process.is_some();
+        state.budget.fencings -= u8::from(is_alive);
+        let epoch = state.metadata.broker(id).epoch;
+        let fence = |c: Controller<'_>| c.brokers().fence_broker(id, epoch, true);
+        let reply = state.metadata.decide(&self.settings, self.mutant, fence);
+        reply.expect("the broker is registered");
+    }
+
+    /// Starts a reassignment that adds or removes a broker.
+    fn reassign(&self, state: &mut State, idx: usize) {
+        state.budget.reassignments -= 1;
+        let target = state.metadata.toggled_replicas(state.nodes[idx].id);
+        let replicas = target.iter().map(|id| id.0).collect();
+        let (topic, index) = (TOPIC_NAME.to_owned(), 0);
+        let reassignment = Reassignment { topic, index, replicas: Some(replicas) };
+        let alter =
+            |c: Controller<'_>| c.replication().alter_reassignments(vec![reassignment], true);
+        state.metadata.decide(&self.settings, self.mutant, alter);
     }
 
     /// Runs a Fetch request and its response without delay (`broker/src/replication/fetcher.rs`,

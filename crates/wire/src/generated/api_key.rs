@@ -375,6 +375,7 @@ impl ApiKey {
         Self::AlterDeletedTopic,
     ];
 
+    #[expect(clippy::too_many_lines, reason = "a table with a row for each API")]
     pub(crate) const fn info(self) -> ApiInfo {
         match self {
             Self::Produce => ApiInfo {

@@ -45,6 +45,7 @@ pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
          pub(crate) latest_unstable: bool,\npub(crate) flexible_from: i16,\n}}\n\n\
          impl ApiKey {{\n\
          /// Every API, by number.\npub const ALL: &[Self] = &[\n{all_keys}];\n\n\
+         #[expect(clippy::too_many_lines, reason = \"a table with a row for each API\")]\n\
          pub(crate) const fn info(self) -> ApiInfo {{\nmatch self {{\n{metadata_arms}}}\n}}\n}}\n"
     ))
 }

@@ -2,13 +2,18 @@
 
 use config::Listener;
 
-use super::DecodeRecordError;
 use super::primitives::{Reader, Writer};
+use super::{DecodeRecordError, REGISTER_BROKER, REGISTER_BROKER_VERSION};
+use crate::ids::BrokerId;
 use crate::metadata::features::SupportedFeature;
 use crate::metadata::image::Broker;
 
 impl Writer<'_> {
-    pub(super) fn broker(&mut self, broker: &Broker) {
+    pub(super) fn register_broker(&mut self, id: BrokerId, broker: &Broker) {
+        // Use version 2 only when it is needed, so that older builds can read the record.
+        let version = REGISTER_BROKER_VERSION - u8::from(!broker.is_controller_only);
+        self.bytes(&[REGISTER_BROKER, version]);
+        self.i32(id.0);
         self.i64(broker.epoch);
         self.bytes(&broker.incarnation.0);
         self.bytes(&broker.directory.0);

@@ -107,13 +107,7 @@ impl Record {
                 w.string(name);
                 w.bytes(&level.to_be_bytes());
             }
-            Self::RegisterBroker { id, broker } => {
-                // Use version 2 only when it is needed, so that older builds can read the record.
-                let version = REGISTER_BROKER_VERSION - u8::from(!broker.is_controller_only);
-                w.bytes(&[REGISTER_BROKER, version]);
-                w.i32(id.0);
-                w.broker(broker);
-            }
+            Self::RegisterBroker { id, broker } => w.register_broker(*id, broker),
             Self::ChangeBroker { id, epoch, fenced, in_controlled_shutdown, cordoned } => {
                 w.header(CHANGE_BROKER);
                 w.i32(id.0);
@@ -150,12 +144,7 @@ impl Record {
                 w.string(name);
             }
             Self::Partition { topic_id, index, partition } => {
-                let version =
-                    if partition.has_recovery_state() { PARTITION_VERSION } else { VERSION };
-                w.bytes(&[PARTITION, version]);
-                w.bytes(&topic_id.0);
-                w.i32(*index);
-                w.partition(partition);
+                w.partition(*topic_id, *index, partition);
             }
             Self::RemoveTopic { id } => {
                 w.header(REMOVE_TOPIC);

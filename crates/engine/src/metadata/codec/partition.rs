@@ -1,15 +1,19 @@
 //! Encodes the state of a partition.
 
-use super::DecodeRecordError;
 use super::primitives::{Reader, Writer};
-use crate::ids::{BrokerId, LeaderEpoch};
+use super::{DecodeRecordError, PARTITION, PARTITION_VERSION, VERSION};
+use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::metadata::image::{LogTruncation, Partition};
 
 /// The encoded leader of a partition that has none.
 const NO_LEADER: i32 = -1;
 
 impl Writer<'_> {
-    pub(super) fn partition(&mut self, partition: &Partition) {
+    pub(super) fn partition(&mut self, topic_id: TopicId, index: i32, partition: &Partition) {
+        let version = if partition.has_recovery_state() { PARTITION_VERSION } else { VERSION };
+        self.bytes(&[PARTITION, version]);
+        self.bytes(&topic_id.0);
+        self.i32(index);
         self.i32(partition.leader.map_or(NO_LEADER, |leader| leader.0));
         self.i32(partition.leader_epoch.0);
         self.i32(partition.partition_epoch);
