@@ -94,7 +94,7 @@ pub struct BrokerLoad {
     pub replicas: usize,
     /// The number of those replicas that are in sync.
     pub in_sync: usize,
-    /// The number of those replicas that have yet to catch up ([`Partition::is_lagging`]).
+    /// The number of those replicas that have yet to catch up ([`super::Partition::is_lagging`]).
     pub lagging: usize,
     /// The number of partitions for which the broker is the preferred leader.
     pub preferred: usize,
