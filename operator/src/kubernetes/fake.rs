@@ -30,6 +30,8 @@ struct Store {
     version: u64,
     /// The successful writes, formatted as `PATCH /api/…`.
     writes: Vec<String>,
+    /// The path and body of each attempted write.
+    bodies: Vec<(String, Value)>,
     /// The status code for rejected writes, and the plural names of the resources that it applies
     /// to.
     rejected: (StatusCode, BTreeSet<String>),
@@ -72,6 +74,11 @@ impl ApiServer {
     /// Returns the writes so far.
     pub(super) fn writes(&self) -> Vec<String> {
         self.lock().writes.clone()
+    }
+
+    /// Returns the path and body of each write that was attempted since the last call.
+    pub(super) fn take_bodies(&self) -> Vec<(String, Value)> {
+        std::mem::take(&mut self.lock().bodies)
     }
 
     /// Stores an object of a kind that is not watched.
@@ -217,6 +224,7 @@ fn dispatch(
             None => Err(not_found()),
         };
     }
+    store.bodies.push((path.to_owned(), body.clone()));
     let (code, plurals) = &store.rejected;
     if plurals.iter().any(|plural| path.split('/').any(|part| part == plural)) {
         return Err((*code, "that is refused"));

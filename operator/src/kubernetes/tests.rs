@@ -23,6 +23,7 @@ mod console;
 mod listeners;
 mod metrics;
 mod pods;
+mod released;
 mod security;
 mod volumes;
 mod writes;
