@@ -139,7 +139,7 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
 /// Returns the warning Event for the restart of a ready node, if it has accepted risks. The result
 /// never blocks the restart, which has already been approved.
 async fn restart_warning(key: &Key, node: &RunningNode, platform: &dyn Platform) -> Option<Event> {
-    let admin = platform.admin(key).ok().filter(|_| node.is_ready)?;
+    let admin = platform.admin(key).ok().filter(|_| node.is_ready())?;
     let risk = describe_accepted_risk(&admin.restart_check(node.id).await.ok()?)?;
     Some(Event {
         regarding: key.clone(),

@@ -28,7 +28,7 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Option<(Vec<
     // An outdated pod that is not running yet is recreated anyway.
     let is_lost = |node: &&RunningNode| {
         node.stuck_for.is_some_and(|stuck_for| stuck_for >= REPORT_AFTER)
-            && (node.is_terminating || !node.is_outdated)
+            && (node.is_terminating() || !node.is_outdated)
     };
     let node = nodes.filter(is_lost).max_by_key(|node| node.stuck_for)?;
     // The API server rejects a value that does not parse as a duration.

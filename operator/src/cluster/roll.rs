@@ -43,18 +43,24 @@ pub(super) fn recreate_stopped(observed: &Observed) -> Option<NextSteps> {
     // A stopped broker may have the only copy of a partition, on a volume that would be deleted
     // with its pod.
     let is_stopped = |node: &&RunningNode| {
-        is_outdated(node) && !node.is_running && !node.is_terminating && !node.is_losing_volume
+        is_outdated(node)
+            && !node.is_running()
+            && !node.is_terminating()
+            && !node.is_losing_volume()
     };
     // While a pod with the new spec is not ready, a broker that crashes has better chances in its old pod.
-    let is_halted = nodes.iter().any(|node| !node.is_outdated && !node.is_ready && !node.is_fenced);
-    let node =
-        nodes.iter().filter(is_stopped).find(|node| !(is_halted && node.is_restarting_in_place))?;
+    let is_halted =
+        nodes.iter().any(|node| !node.is_outdated && !node.is_ready() && !node.is_fenced);
+    let node = nodes
+        .iter()
+        .filter(is_stopped)
+        .find(|node| !(is_halted && node.is_restarting_in_place()))?;
     let progress = format!("node {} is not running; recreating its pod", node.id);
     Some(NextSteps::new(vec![Step::Restart(node.clone())], progress))
 }
 
 fn is_outdated(node: &RunningNode) -> bool {
-    node.is_outdated && node.uid.is_some()
+    node.is_outdated && node.uid().is_some()
 }
 
 /// Returns the next steps of the rolling restart, for pods that [`recreate_stopped`] does not
@@ -85,15 +91,15 @@ pub(super) fn next_steps(observed: &Observed) -> NextSteps {
     // If a recreated pod does not come back, the next ones probably would not either.
     let not_rejoined = |node: &&RunningNode| !node.is_outdated && !has_rejoined(node, quorum);
     if let Some(not_rejoined) =
-        nodes.iter().find(not_rejoined).filter(|_| next.is_ready || next.is_restarting_in_place)
+        nodes.iter().find(not_rejoined).filter(|_| next.is_ready() || next.is_restarting_in_place())
     {
         let steps = vec![Step::CheckRestart(next.id)];
         return NextSteps::new(steps, format!("node {} is not back yet", not_rejoined.id));
     }
-    if next.is_terminating {
+    if next.is_terminating() {
         return NextSteps::new(Vec::new(), format!("node {} is stopping", next.id));
     }
-    let data_check = next.is_losing_volume.then_some(Step::CheckDataLoss(next.id));
+    let data_check = next.is_losing_volume().then_some(Step::CheckDataLoss(next.id));
     let restart = [Step::AcquireLease(next.id), Step::Restart(next.clone())];
     let steps = data_check.into_iter().chain(restart).collect();
     NextSteps::new(steps, format!("node {} is being restarted", next.id))
@@ -108,7 +114,7 @@ fn next_steps_with_lease(id: i32, nodes: &[RunningNode], quorum: &QuorumStatus) 
     };
     // The pod was not deleted, or is outdated again. The restart check is stale, so release the
     // lease and start over.
-    let needs_restart = is_outdated(node) && !node.is_terminating;
+    let needs_restart = is_outdated(node) && !node.is_terminating();
     if needs_restart || has_rejoined(node, quorum) {
         return NextSteps::new(release, format!("node {id} is running"));
     }
@@ -122,7 +128,7 @@ fn next_steps_with_lease(id: i32, nodes: &[RunningNode], quorum: &QuorumStatus) 
 fn restart_order(node: &RunningNode, quorum: &QuorumStatus) -> (bool, bool, i32, i32) {
     let broker = quorum.broker(node.id);
     let is_controller = broker.is_some_and(|it| it.is_controller);
-    (node.is_ready, is_controller, broker.map_or(0, |it| it.leaders), node.id)
+    (node.is_ready(), is_controller, broker.map_or(0, |it| it.leaders), node.id)
 }
 
 /// Whether a node is ready and caught up. A partition without a leader does not block the rolling
@@ -136,15 +142,15 @@ fn has_rejoined(node: &RunningNode, quorum: &QuorumStatus) -> bool {
         let is_caught_up = it.lagging.map_or(it.in_sync == it.replicas, |lagging| lagging == 0);
         !it.is_fenced && !it.is_stopping && is_caught_up
     };
-    node.is_ready && !node.is_terminating && broker.is_some_and(is_healthy)
+    node.is_ready() && !node.is_terminating() && broker.is_some_and(is_healthy)
 }
 
 /// Describes why a node has not rejoined yet.
 fn wait_reason(node: &RunningNode, quorum: &QuorumStatus) -> String {
     match quorum.broker(node.id) {
-        _ if node.is_terminating => "its pod is stopping".to_owned(),
-        _ if node.uid.is_none() => "its pod is being created".to_owned(),
-        _ if !node.is_ready => "its pod is not ready".to_owned(),
+        _ if node.is_terminating() => "its pod is stopping".to_owned(),
+        _ if node.uid().is_none() => "its pod is being created".to_owned(),
+        _ if !node.is_ready() => "its pod is not ready".to_owned(),
         None => "it has not registered".to_owned(),
         Some(_) => "some of its replicas are not in sync".to_owned(),
     }

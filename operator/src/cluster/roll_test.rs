@@ -8,7 +8,7 @@ use crate::cluster::KafkaState;
 use crate::kafka::{
     AdminError, BrokerDetails, ClusterDescription, DrainMode, LEASE_HOLDER, LeaseDescription,
 };
-use crate::platform::{Limits, RunningBrokers};
+use crate::platform::{Limits, PodState, ProcessState, RunningBrokers, VolumeState};
 
 /// The number of ticks until a deleted pod is recreated, and then until it is in sync.
 const DOWNTIME_TICKS: [u32; 2] = [2, 3];
@@ -35,10 +35,8 @@ impl Model {
         let node = |id: i32| RunningNode {
             id,
             pod: format!("demo-{id}"),
-            uid: Some(format!("{id}-old")),
-            is_ready: true,
-            is_running: true,
-            is_terminating: false,
+            pod_state: PodState::Present { uid: format!("{id}-old") },
+            process: ProcessState::Ready,
             is_outdated: true,
             is_broker: true,
             is_leaving: false,
@@ -120,14 +118,15 @@ impl Model {
             }
             Step::Restart(node) => {
                 let index = node.id as usize;
-                assert_eq!(self.nodes[index].uid, node.uid, "the step targets a different pod");
-                if self.nodes[index].is_running {
+                assert_eq!(self.nodes[index].uid(), node.uid(), "the step targets a different pod");
+                if self.nodes[index].is_running() {
                     let has_lease = self.lease.as_ref().is_some_and(|it| it.broker == node.id);
                     assert!(has_lease, "{} was deleted without the lease", node.id);
                 }
                 self.deleted.push(node.id);
                 self.ticks_since_delete[index] = Some(0);
-                self.nodes[index].is_terminating = true;
+                let uid = node.uid().expect("the pod exists").to_owned();
+                self.nodes[index].pod_state = PodState::Terminating { uid };
                 true
             }
             Step::CheckRestart(_) => true,
@@ -146,22 +145,20 @@ impl Model {
             let Some(ticks) = ticks_since_delete else { continue };
             *ticks += 1;
             if *ticks == DOWNTIME_TICKS[0] {
-                let (is_running, is_outdated) = (self.new_pods_start, false);
-                let uid = Some(format!("{}-{}", node.id, self.deleted.len()));
-                *node = RunningNode {
-                    uid,
-                    is_running,
-                    is_outdated,
-                    is_terminating: false,
-                    is_ready: false,
-                    ..node.clone()
+                node.pod_state =
+                    PodState::Present { uid: format!("{}-{}", node.id, self.deleted.len()) };
+                node.process = if self.new_pods_start {
+                    ProcessState::NotReady
+                } else {
+                    ProcessState::Stopped
                 };
+                node.is_outdated = false;
             }
             if *ticks == DOWNTIME_TICKS[0] + DOWNTIME_TICKS[1]
                 && self.new_pods_start
                 && !node.is_fenced
             {
-                node.is_ready = true;
+                node.process = ProcessState::Ready;
                 *ticks_since_delete = None;
             }
         }
@@ -196,7 +193,7 @@ fn restarts_by_leader_count_with_the_active_controller_last() {
     model.roll(&[]);
     assert_eq!(model.deleted, [2, 1, 0]);
     assert_eq!(model.lease, None);
-    assert!(model.nodes.iter().all(|node| node.is_ready && !node.is_outdated));
+    assert!(model.nodes.iter().all(|node| node.is_ready() && !node.is_outdated));
 }
 
 #[test]
@@ -273,9 +270,9 @@ fn fenced_broker_is_stopped_under_the_lease_and_blocks_no_other() {
 #[test]
 fn pod_that_will_lose_its_volume_needs_a_data_loss_check() {
     let mut model = Model::outdated();
-    model.nodes[2].is_losing_volume = true;
-    for is_running in [true, false] {
-        model.nodes[2].is_running = is_running;
+    model.nodes[2].volume = VolumeState::ClaimDeleted;
+    for process in [ProcessState::Ready, ProcessState::Stopped] {
+        model.nodes[2].process = process;
         let node = model.nodes[2].clone();
         let steps = [Step::CheckDataLoss(2), Step::AcquireLease(2), Step::Restart(node)];
         assert_eq!(next_steps(&model.observe()).steps, steps);
@@ -298,7 +295,7 @@ fn only_stopped_pods_are_recreated_while_brokers_are_unreachable() {
     observed.kafka = Err(AdminError::Unreachable("nobody".to_owned()));
     assert_eq!(next_steps(&observed).steps, []);
     let running = observed.running.as_mut().expect("the brokers exist");
-    running.nodes[1].is_running = false;
+    running.nodes[1].process = ProcessState::Stopped;
     let node = running.nodes[1].clone();
     assert_eq!(next_steps(&observed).steps, [Step::Restart(node)]);
 }
@@ -307,12 +304,11 @@ fn only_stopped_pods_are_recreated_while_brokers_are_unreachable() {
 fn a_broker_that_crashes_during_a_halted_restart_keeps_its_pod() {
     let mut model = Model::outdated();
     for node in &mut model.nodes[1..] {
-        node.is_ready = false;
-        node.is_running = false;
+        node.process = ProcessState::Stopped;
     }
     model.nodes[2].is_outdated = false;
-    model.nodes[1].is_restarting_in_place = true;
+    model.nodes[1].process = ProcessState::Exited;
     assert_eq!(next_steps(&model.observe()).steps, [Step::CheckRestart(1)]);
-    model.nodes[1].is_restarting_in_place = false;
+    model.nodes[1].process = ProcessState::Stopped;
     assert_eq!(next_steps(&model.observe()).steps, [Step::Restart(model.nodes[1].clone())]);
 }

@@ -71,7 +71,7 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
         steps.push(Step::RemoveNode(next.clone()));
         return Ok(NextSteps::new(steps, progress));
     }
-    let is_stable = running.nodes.iter().all(|node| node.is_ready && !node.is_outdated);
+    let is_stable = running.nodes.iter().all(|node| node.is_ready() && !node.is_outdated);
     if is_stable && kafka.imbalance > 0 {
         let progress = "moving replicas to the new nodes".to_owned();
         return Ok(NextSteps::new(vec![Step::Balance], progress));
@@ -107,7 +107,7 @@ pub(super) fn missing_voters_step(cluster: &Cluster, observed: &Observed) -> Opt
     let mut nodes = remaining_voters(cluster, running);
     nodes.extend(&quorum.voters);
     nodes.retain(|id| {
-        let is_ready = |node: &RunningNode| node.id == *id && node.is_ready && was_ready(node);
+        let is_ready = |node: &RunningNode| node.id == *id && node.is_ready() && was_ready(node);
         running.nodes.iter().any(is_ready) && quorum.broker(*id).is_some_and(lacks_vote)
     });
     (is_stable && !nodes.is_empty()).then_some(Step::AddVoters(nodes))

@@ -10,7 +10,7 @@ use super::*;
 use crate::cluster::{Outcome, Plan, plan, status};
 use crate::kafka::{ClusterDescription, LeaseDescription};
 use crate::now::Now;
-use crate::platform::Limits;
+use crate::platform::{Limits, PodState, ProcessState};
 
 const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
 
@@ -25,10 +25,8 @@ fn with_nodes(count: i32, declared: i32, replicas: i32) -> Observed {
     let node = |id: i32| RunningNode {
         id,
         pod: format!("demo-{id}"),
-        uid: Some(format!("{id}")),
-        is_ready: true,
-        is_running: true,
-        is_terminating: false,
+        pod_state: PodState::Present { uid: id.to_string() },
+        process: ProcessState::Ready,
         is_outdated: false,
         is_broker: true,
         is_leaving: id >= declared,
@@ -199,7 +197,7 @@ fn stopped_pod_is_recreated_during_a_scale_down() {
     let mut observed = five_nodes(4, 7);
     let running = observed.running.as_mut().expect("the brokers exist");
     running.is_synced = true;
-    (running.nodes[1].is_running, running.nodes[1].is_outdated) = (false, true);
+    (running.nodes[1].process, running.nodes[1].is_outdated) = (ProcessState::Stopped, true);
     let node = running.nodes[1].clone();
     assert_eq!(plan(&cluster(&[]), &observed, NOW).steps, [Step::Restart(node)]);
 }
@@ -211,8 +209,8 @@ fn node_loss_blocks_neither_dynamic_config_nor_removal_of_its_broker() {
     cluster.spec.config.insert("log.retention.ms".to_owned(), "60000".to_owned());
     let running = observed.running.as_mut().expect("the brokers exist");
     running.is_synced = true;
-    (running.nodes[4].is_terminating, running.nodes[4].stuck_for) =
-        (true, Some(Duration::from_secs(3600)));
+    running.nodes[4].pod_state = PodState::Terminating { uid: "4".to_owned() };
+    running.nodes[4].stuck_for = Some(Duration::from_secs(3600));
     let steps = plan(&cluster, &observed, NOW).steps;
     let [Step::AlterDynamicConfig(_), Step::Drain(ids, _), Step::RemoveNode(_)] = steps.as_slice()
     else {
@@ -338,7 +336,7 @@ fn no_voter_is_added_during_scale_down_or_disruption_or_while_it_is_down() {
         quorum.lease = Some(LeaseDescription { broker: 1, holder, remaining });
     };
     assert_eq!(step_after(lease), None);
-    assert_eq!(step_after(|running, _| running.nodes[2].is_ready = false), None);
+    assert_eq!(step_after(|running, _| running.nodes[2].process = ProcessState::NotReady), None);
     assert_eq!(step_after(|_, quorum| quorum.brokers[2].is_fenced = true), None);
     assert_eq!(step_after(|_, quorum| quorum.brokers[2].drain = DrainMode::All), None);
 }
@@ -382,7 +380,7 @@ fn new_nodes_are_rebalanced_once_all_nodes_are_ready() {
     }
     assert_eq!(next_steps(&cluster(&[]), &observed).map(|it| it.steps), Ok(vec![Step::Balance]));
     if let Some(running) = &mut observed.running {
-        running.nodes[4].is_ready = false;
+        running.nodes[4].process = ProcessState::NotReady;
     }
     assert_eq!(next_steps(&cluster(&[]), &observed), Ok(NextSteps::default()));
 }

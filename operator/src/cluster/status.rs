@@ -11,7 +11,9 @@ use crds::{Cluster, ClusterStatus};
 use super::{Observed, Outcome, Plan, scale, upgrade};
 use crate::kafka::RejectionKind;
 use crate::now::Now;
-use crate::platform::{BrokerFailure, ConsoleState, RunningBrokers, RunningNode};
+use crate::platform::{
+    BrokerFailure, ConsoleState, PodState, RunningBrokers, RunningNode, VolumeState,
+};
 
 /// Returns the status after a reconcile. `observed` is the state after the steps were applied.
 pub fn status(
@@ -27,7 +29,7 @@ pub fn status(
     let node_ids = |predicate: fn(&RunningNode) -> bool| -> Vec<i32> {
         observed.running.iter().flat_map(|it| it.node_ids(predicate)).collect()
     };
-    let unready = node_ids(|node| !node.is_ready);
+    let unready = node_ids(|node| !node.is_ready());
     let mut ready_ids =
         observed.description.as_ref().map(|it| it.brokers.clone()).unwrap_or_default();
     ready_ids.retain(|id| !unready.contains(id));
@@ -131,8 +133,9 @@ fn shared_node(nodes: &[RunningNode]) -> Option<String> {
 }
 
 fn deleted_claims(nodes: &[RunningNode]) -> Option<(ClusterReason, String)> {
-    let at_risk =
-        nodes.iter().filter(|it| it.has_deleted_claim && !it.is_leaving && !it.is_terminating);
+    let at_risk = nodes.iter().filter(|it| {
+        it.volume == VolumeState::ClaimDeleted && !it.is_leaving && !it.is_terminating()
+    });
     let claims: Vec<String> = at_risk.map(|node| format!("data-{}", node.pod)).collect();
     let message = format!(
         "these claims were deleted, and go when their pods do: {}; hint: first set \
@@ -195,13 +198,13 @@ fn broker_states(cluster: &Cluster, observed: &Observed, ready_ids: &[i32]) -> V
                 BrokerState::Leaving
             } else if node.is_fenced_and_stopped() {
                 BrokerState::Fenced
-            } else if !node.is_broker && node.is_ready {
+            } else if !node.is_broker && node.is_ready() {
                 // Clients are not told about dedicated controllers.
                 BrokerState::Ready
             } else {
                 state(&node.id)
             },
-            pod: (!node.is_name_unclaimed).then(|| node.pod.clone()),
+            pod: (node.pod_state != PodState::Unclaimed).then(|| node.pod.clone()),
         };
         running.nodes.iter().map(broker_status).collect()
     };
@@ -226,11 +229,12 @@ fn ready_reason(
     if cluster.spec.hibernated {
         if let Some(BrokerFailure::VolumeUnavailable(detail)) =
             observed.running.as_ref().and_then(|it| it.failure.as_ref())
-            && observed.running.iter().flat_map(|it| &it.nodes).any(|node| node.is_losing_volume)
+            && observed.running.iter().flat_map(|it| &it.nodes).any(RunningNode::is_losing_volume)
         {
             return (ClusterReason::VolumeUnavailable, detail.clone());
         }
-        let running = observed.running.iter().flat_map(|it| it.node_ids(|node| node.uid.is_some()));
+        let running =
+            observed.running.iter().flat_map(|it| it.node_ids(|node| node.uid().is_some()));
         let remaining = running.count();
         let message =
             if remaining > 0 { format!("{remaining} brokers are stopping") } else { String::new() };
@@ -331,7 +335,8 @@ fn has_lost_broker(cluster: &Cluster, observed: &Observed) -> bool {
     };
     let Some(ready) = conditions::get(&old.conditions, READY) else { return false };
     let is_serving = |id: i32| {
-        let mut unready = observed.running.iter().flat_map(|it| it.node_ids(|node| !node.is_ready));
+        let mut unready =
+            observed.running.iter().flat_map(|it| it.node_ids(|node| !node.is_ready()));
         observed.description.as_ref().is_ok_and(|it| it.brokers.contains(&id))
             && !unready.any(|it| it == id)
     };

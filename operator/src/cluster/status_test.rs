@@ -7,7 +7,7 @@ use serde_json::json;
 use super::*;
 use crate::cluster::{KafkaState, Rejection};
 use crate::kafka::{AdminError, ClusterDescription};
-use crate::platform::Limits;
+use crate::platform::{Limits, PodState, ProcessState};
 
 const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
 
@@ -15,9 +15,8 @@ const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
 fn one_broker(is_outdated: bool) -> Observed {
     let node = RunningNode {
         pod: "demo-0".to_owned(),
-        uid: Some("1".to_owned()),
-        is_ready: true,
-        is_running: true,
+        pod_state: PodState::Present { uid: "1".to_owned() },
+        process: ProcessState::Ready,
         is_broker: true,
         is_outdated,
         ..RunningNode::default()
@@ -94,7 +93,11 @@ fn pending_restart_hides_neither_a_second_failure_nor_a_lost_quorum() {
     let get_condition = |down: i32, is_reachable: bool| {
         let mut observed = one_broker(true);
         let running = observed.running.as_mut().expect("the broker exists");
-        let node = |id: i32| RunningNode { id, is_ready: id >= down, ..running.nodes[0].clone() };
+        let node = |id: i32| RunningNode {
+            id,
+            process: if id >= down { ProcessState::Ready } else { ProcessState::NotReady },
+            ..running.nodes[0].clone()
+        };
         (running.count, running.nodes) = (3, (0..3).map(node).collect());
         // The stale broker list of the remaining brokers.
         observed.description =
@@ -132,7 +135,7 @@ fn cluster_id_is_not_taken_from_an_earlier_clusters_brokers() {
 fn fenced_broker_is_not_a_failure() {
     let mut observed = one_broker(false);
     let node = &mut observed.running.as_mut().expect("the broker exists").nodes[0];
-    (node.is_fenced, node.is_ready) = (true, false);
+    (node.is_fenced, node.process) = (true, ProcessState::NotReady);
     let get_condition =
         |type_: &str| condition(&observed, &Plan::default(), &Outcome::default(), false, type_);
     let ready = get_condition(READY);
@@ -245,9 +248,9 @@ fn bucket_errors_name_cluster_fields_instead_of_broker_settings() {
 /// The kubectl plugin forwards to these pods, and restarts them.
 #[test]
 fn status_names_no_pod_that_may_be_of_another_cluster() {
-    for is_name_unclaimed in [false, true] {
+    for (state, is_name_unclaimed) in [(PodState::Missing, false), (PodState::Unclaimed, true)] {
         let mut observed = one_broker(false);
-        observed.running.as_mut().unwrap().nodes[0].is_name_unclaimed = is_name_unclaimed;
+        observed.running.as_mut().unwrap().nodes[0].pod_state = state;
         let status =
             status(&tiered_cluster(), &observed, &Plan::default(), &Outcome::default(), NOW);
         assert_eq!(status.brokers[0].pod.is_none(), is_name_unclaimed);

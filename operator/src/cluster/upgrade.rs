@@ -67,7 +67,7 @@ fn is_healthy(observed: &Observed) -> bool {
     };
     let ready_count = i32::try_from(description.brokers.len()).unwrap_or(i32::MAX);
     ready_count >= running.count
-        && running.nodes.iter().all(|node| node.is_ready && !node.is_outdated)
+        && running.nodes.iter().all(|node| node.is_ready() && !node.is_outdated)
 }
 
 #[cfg(test)]

@@ -7,14 +7,14 @@ use serde_json::json;
 use super::*;
 use crate::cluster::{KafkaState, Outcome, Plan, Step, plan, status};
 use crate::kafka::ClusterDescription;
-use crate::platform::{Limits, RunningBrokers, RunningNode};
+use crate::platform::{Limits, ProcessState, RunningBrokers, RunningNode};
 
 const HOUR_MS: i64 = 3_600_000;
 
 /// Returns the state of one ready broker. `pending_feature_level` is its feature level, if that is newer
 /// than the finalized one.
 fn one_broker(pending_feature_level: Option<i16>) -> Observed {
-    let node = RunningNode { is_ready: true, is_running: true, ..RunningNode::default() };
+    let node = RunningNode { process: ProcessState::Ready, ..RunningNode::default() };
     let limits = Limits {
         max_brokers: 9,
         max_concurrent_reconciles: 1,
@@ -81,7 +81,7 @@ fn rollback_or_further_upgrade_restarts_the_soak_period() {
 #[test]
 fn upgrade_is_not_finalized_while_a_broker_is_down() {
     let mut unready = one_broker(Some(3));
-    unready.running.as_mut().expect("the broker exists").nodes[0].is_ready = false;
+    unready.running.as_mut().expect("the broker exists").nodes[0].process = ProcessState::NotReady;
     assert_eq!(final_steps(None, &[(0, one_broker(Some(3))), (30, unready)]), []);
     assert_eq!(
         final_steps(None, &[(0, one_broker(Some(3))), (30, one_broker(Some(3)))]),

@@ -118,8 +118,10 @@ impl ApiServer {
                 watched.resource_kind().is_some()
                     || it["metadata"]["labels"]["app.kubernetes.io/managed-by"] == "klamm"
             };
-            let visible: Vec<Value> = objects.into_iter().filter(is_watched).collect();
-            let names: Vec<_> = visible.iter().filter_map(super::cache::namespaced_name).collect();
+            let visible: Vec<_> =
+                objects.into_iter().filter(is_watched).map(|it| dynamic(watched, it)).collect();
+            let names: Vec<_> =
+                visible.iter().map(|it| super::cache::namespaced_name(it)).collect();
             cache.retain_listed(watched, &names, |_| true);
             for object in visible {
                 cache.on_applied(watched, object);
@@ -130,6 +132,11 @@ impl ApiServer {
     fn lock(&self) -> std::sync::MutexGuard<'_, Store> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns an object as a watch delivers it.
+pub(super) fn dynamic(watched: WatchedKind, object: Value) -> kube::core::DynamicObject {
+    super::watch::normalize(watched, serde_json::from_value(object).expect("the metadata is valid"))
 }
 
 impl Store {

@@ -2,15 +2,16 @@
 //! is written as a patch.
 //!
 //! ```text
-//! API server ─ watch.rs ─▶ cache.rs ─▶ resources(), brokers()    reads without API requests
-//!                 │           └─ pods.rs                         state of pods, claims and sets
+//! API server ─ watch.rs ─▶ cache/ ───▶ resources(), brokers()    reads without API requests
+//!                 │           └─ brokers/, connect/              state of pods, claims and sets
 //!                 ▼ triggers
 //! run.rs: a task per Cluster ─▶ Reconciler ─▶ write.rs ─▶ API server    server-side apply
 //!                                                │
 //! lease.rs: only the leader writes ──────────────┘        events.rs: Events
 //! ```
 //!
-//! `volumes.rs` and `node_loss.rs` expand and replace volumes. `metrics.rs`, `requests.rs` and
+//! Objects are read as `k8s-openapi` types, and [`objects`] names the questions about them.
+//! `volumes/` and `node_loss.rs` expand and replace volumes. `metrics.rs`, `requests.rs` and
 //! `http.rs` serve `/metrics`.
 //!
 //! Two one-shot commands are run by Helm or by hand. `check.rs` tests whether an operator is
@@ -26,9 +27,11 @@ use std::time::Duration;
 
 use crds::cluster::{ClusterReason, VolumePolicy};
 use crds::{Cluster, Key, Kind, Resource};
+use k8s_openapi::api::core::v1::Pod;
+use kube::core::{DynamicObject, ObjectMeta};
 use world::World;
 
-use crate::cluster::render::{self, RenderInputs};
+use crate::cluster::render;
 use crate::kafka::{Admin, AdminError};
 use crate::now::Now;
 use crate::platform::{
@@ -38,6 +41,7 @@ use crate::platform::{
 use crate::reconcile::Requeue;
 use crate::security::SecurityPlatform;
 
+mod brokers;
 mod cache;
 mod check;
 mod connect;
@@ -51,7 +55,7 @@ mod lease;
 mod metrics;
 mod node_addresses;
 mod node_loss;
-mod pods;
+pub mod objects;
 mod rejected;
 mod requests;
 mod run;
@@ -72,6 +76,7 @@ pub use uninstall::{remove_finalizers, stop_and_remove_finalizers};
 use cache::{Cache, WatchedKind};
 use events::Events;
 use metrics::Stats;
+use objects::{Object as _, PodExt as _};
 use write::Writer;
 
 /// The timeout of one request to the brokers.
@@ -116,297 +121,76 @@ pub(crate) struct Kubernetes {
 }
 
 impl Kubernetes {
-    /// Returns the inputs for rendering `cluster`.
-    fn render_inputs(&self, cluster: &Cluster) -> RenderInputs {
-        let cache = self.cache.borrow();
-        let mut inputs = pods::render_inputs(cluster, &cache);
-        // Running brokers are upgraded when the user asks for it, and not because the operator was
-        // upgraded.
-        inputs.image = pods::image(cluster, &cache).unwrap_or_else(|| self.image.clone());
-        inputs.operator_namespace.clone_from(&self.namespace);
-        inputs.is_openshift = self.is_openshift.get();
-        // Pods from before mirrors get the volume, and the restart, only once a Mirror needs it.
-        let (sets, resources) = (cache.stateful_sets(cluster), self.resources());
-        let volumes =
-            sets.iter().filter_map(|set| set["spec"]["template"]["spec"]["volumes"].as_array());
-        inputs.mounts_mirror_credentials = sets.is_empty()
-            || volumes.flatten().any(|it| it["name"] == render::MIRROR_VOLUME)
-            || resources.mirrors(&crds::resource::key(Kind::Cluster, &cluster.metadata)).any(
-                |it| {
-                    it.spec.source.secret_name.is_some()
-                        && crate::mirror::plan::definition(it, cluster).is_ok()
-                },
-            );
-        // Like the image, the pull Secrets are fixed at creation, so that changing the operator
-        // restarts no broker.
-        inputs.pull_secrets = match cache.stateful_sets(cluster).first() {
-            Some(set) => {
-                let annotation =
-                    set["metadata"]["annotations"][render::PULL_SECRETS_ANNOTATION].as_str();
-                annotation.into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect()
-            }
-            None => self.pull_secrets.clone(),
-        };
-        let active = self.security.active(cluster);
-        inputs.tls = active.tls;
-        inputs.blocked = inputs.blocked.or(active.blocked);
-        inputs
-    }
-
-    /// Returns the Cluster's rendered objects, and those of them that differ from the live state.
-    fn desired_objects(&self, cluster: &Cluster) -> (render::Rendered, Vec<serde_json::Value>) {
-        let inputs = self.render_inputs(cluster);
-        let cache = self.cache.borrow();
-        let cluster = pods::effective_cluster(cluster, &cache);
-        let rendered = render::render(&cluster, &inputs);
-        let out_of_sync =
-            rendered.objects.iter().filter(|it| !cache.is_in_sync(it)).cloned().collect();
-        (rendered, out_of_sync)
-    }
-
-    /// Returns the part of the spec that can be applied now, and the reason why the rest cannot.
-    /// Fails if nothing can be applied.
-    fn feasible_cluster(
-        &self,
-        cluster: &Cluster,
-    ) -> Result<(Cluster, Option<BrokerFailure>), String> {
-        if let Some(message) = name_error(cluster) {
-            return Err(message);
-        }
-        let cache = self.cache.borrow();
-        if let Some(message) = volumes::orphaned_volumes_error(cluster, &cache) {
-            return Err(message);
-        }
-        let (feasible, wait_reason) = pods::without_conflicting_pools(cluster, &cache)?;
-        let (mut feasible, gap) = pods::without_gaps(&feasible, &cache);
-        if cluster.spec.hibernated
-            && let Some(message) = volumes::hibernation_error(cluster, &cache)
-        {
-            feasible.spec.hibernated = false;
-            return Ok((feasible, Some(BrokerFailure::VolumeUnavailable(message))));
-        }
-        Ok((
-            feasible,
-            gap.map(BrokerFailure::InvalidSpec).or(wait_reason.map(BrokerFailure::Draining)),
-        ))
-    }
-
-    async fn run_brokers(&self, cluster: &Cluster) -> Result<(), PlatformError> {
-        let (cluster, _) = &self.feasible_cluster(cluster).map_err(PlatformError::Invalid)?;
-        let (rendered, out_of_sync) = self.desired_objects(cluster);
-        let now = self.world.clock.tick();
-        for object in out_of_sync.iter().filter(|it| self.rejected.is_due(it, now)) {
-            let live = self.cache.borrow().object(object);
-            // Annotate the pods before applying, so that a restarted operator still finds them
-            // after a crash in between.
-            let stale_pods =
-                pods::pods_with_stale_config(object, live.as_deref(), &self.cache.borrow());
-            for pod in stale_pods {
-                self.writer.request_restart(&pod).await?;
-            }
-            let version = match self.writer.apply(object, live.as_deref()).await {
-                Ok(version) => version,
-                Err(error) => {
-                    self.rejected.tolerate(object, error, now)?;
-                    continue;
-                }
-            };
-            if let Some(warning) =
-                live.and_then(|live| drift_warning(object, &live, version.as_deref()))
-            {
-                self.emit(warning);
-            }
-            self.cache.borrow_mut().record_apply(object, version);
-        }
-        let claims = volumes::unwatched_claims(cluster, &self.cache.borrow());
-        for claim in claims {
-            let labels = &claim["metadata"]["labels"];
-            self.writer
-                .merge(&claim, serde_json::json!({ "metadata": { "labels": labels } }))
-                .await?;
-        }
-        let claims = volumes::claims_without_formed_label(cluster, &self.cache.borrow());
-        for claim in claims {
-            self.writer.set_label(&claim, render::FORMED_LABEL).await?;
-        }
-        self.expand_volumes(cluster).await?;
-        let claims = volumes::unlabeled_claims(cluster, &self.cache.borrow());
-        for claim in claims {
-            let metadata = render::claim_metadata(&cluster.spec);
-            self.writer.merge(&claim, serde_json::json!({ "metadata": metadata })).await?;
-        }
-        // Delete objects that are no longer rendered, such as a removed listener's Services or a
-        // disabled PodDisruptionBudget.
-        let obsolete = self.cache.borrow().obsolete_objects(cluster, &rendered);
-        for object in obsolete {
-            self.writer.delete(&object).await?;
-        }
-        let pods = node_addresses::unresolved(cluster, &self.cache.borrow());
-        node_addresses::resolve(&self.writer, cluster, &pods).await
-    }
-
-    async fn remove_node(
-        &self,
-        cluster: &Cluster,
-        node: &RunningNode,
-    ) -> Result<(), PlatformError> {
-        let (set_name, ordinal) = node.pod.rsplit_once('-').unwrap_or_default();
-        let sets = self.cache.borrow().stateful_sets(cluster);
-        let set = sets.into_iter().find(|it| it["metadata"]["name"] == *set_name);
-        let (Some(set), Ok(ordinal)) = (set, ordinal.parse::<i32>()) else { return Ok(()) };
-        // A StatefulSet's ordinals are contiguous, so a pod in the middle cannot be removed.
-        let ordinals = pods::ordinals(&set);
-        let remaining = if ordinals.end == ordinal + 1 {
-            ordinals.start..ordinal
-        } else if ordinals.start == ordinal {
-            ordinal + 1..ordinals.end
-        } else {
-            return Ok(());
-        };
-        self.writer.scale(&set, &remaining).await
-    }
-
     /// Counts and reports a pod that was deleted while its broker was running. After a graceful
     /// deletion, the watch shows the container as terminated first. Pods of a Cluster that is being
     /// deleted are ignored.
-    fn on_deleted(&self, kind: WatchedKind, object: &serde_json::Value) {
-        let is_forced = kind == WatchedKind::Pod && pods::is_running(object);
-        let Some(regarding) = cache::owning_cluster(object).filter(|_| is_forced) else { return };
+    fn on_deleted(&self, kind: WatchedKind, object: &DynamicObject) {
+        let is_forced = kind == WatchedKind::Pod
+            && objects::parse::<Pod>(object).is_ok_and(|pod| pod.is_broker_running());
+        let Some(regarding) = object.owning_cluster().filter(|_| is_forced) else { return };
         let resources = self.resources();
         let cluster = resources.cluster(&regarding);
         if cluster.is_none_or(|it| it.metadata.deletion_timestamp.is_some()) {
             return;
         }
         self.stats.forced_deletes.update(|count| count + 1);
-        let pod = object["metadata"]["name"].as_str().unwrap_or_default();
         self.emit(Event {
             regarding,
             is_warning: true,
             reason: ClusterReason::ForcedDelete.as_str().to_owned(),
             message: format!(
-                "{pod} was force-deleted while running, without a controlled shutdown; hint: \
-                 without --force, a broker waits until it is safe to stop"
+                "{} was force-deleted while running, without a controlled shutdown; hint: \
+                 without --force, a broker waits until it is safe to stop",
+                object.name()
             ),
         });
     }
 
-    /// Returns a warning if `object` is a pod that shows an out-of-memory kill which its cached
-    /// version does not.
-    fn oom_warning(&self, object: &serde_json::Value) -> Option<Event> {
-        let killed_at = pods::oom_killed_at(object)?;
-        let before = self.cache.borrow().object(object)?;
-        let regarding = cache::owning_cluster(object).filter(|it| it.kind == Kind::Cluster)?;
-        (pods::oom_killed_at(&before) != Some(killed_at)).then(|| Event {
-            regarding,
-            is_warning: true,
-            reason: ClusterReason::OutOfMemory.as_str().to_owned(),
-            message: pods::oom_message(object),
-        })
-    }
-
     /// Handles a new or changed object from a watch.
-    fn on_applied(&self, kind: WatchedKind, object: serde_json::Value, triggers: &watch::Triggers) {
-        if let Some(warning) = self.oom_warning(&object) {
+    fn on_applied(&self, kind: WatchedKind, object: DynamicObject, triggers: &watch::Triggers) {
+        let (namespace, name) = cache::namespaced_name(&object);
+        let pod = || {
+            self.cache.borrow().get::<Pod>(&namespace, &name).filter(|_| kind == WatchedKind::Pod)
+        };
+        let before = pod();
+        triggers.add(self.cache.borrow_mut().on_applied(kind, object));
+        if let Some(warning) =
+            before.zip(pod()).and_then(|(before, after)| oom_warning(&before, &after))
+        {
             self.emit(warning);
         }
-        triggers.add(self.cache.borrow_mut().on_applied(kind, object));
     }
+}
 
-    async fn stop_brokers(&self, cluster: &Cluster) -> Result<(), PlatformError> {
-        // Objects that the Cluster owns are garbage collected with it. Volumes have no owner.
-        let sets = self.cache.borrow().stateful_sets(cluster);
-        // Deleting the CRD deletes a protected Cluster without asking the admission policy.
-        let is_retained = cluster.spec.storage.on_delete == VolumePolicy::Retain
-            || cluster.spec.paused
-            || cluster.spec.deletion_protection;
-        if is_retained || is_orphan_deletion(&cluster.metadata, &sets) {
-            return Ok(());
-        }
-        for set in &sets {
-            self.writer.delete(set).await?;
-        }
-        let claims = self.cache.borrow().claims(cluster);
-        for claim in &claims {
-            self.writer.delete(claim).await?;
-        }
-        Ok(())
-    }
+/// Returns a warning if a pod shows an out-of-memory kill that its previous version does not.
+fn oom_warning(before: &Pod, after: &Pod) -> Option<Event> {
+    let killed_at = |pod| diagnosis::broker::oom_kill(pod).map(|exit| &exit.finished_at);
+    let is_new = killed_at(before) != Some(killed_at(after)?);
+    Some(Event {
+        regarding: after.owning_cluster().filter(|it| is_new && it.kind == Kind::Cluster)?,
+        is_warning: true,
+        reason: ClusterReason::OutOfMemory.as_str().to_owned(),
+        message: diagnosis::broker::oom_message(after),
+    })
 }
 
 /// Whether a resource was deleted with `--cascade=orphan`. Kubernetes adds the `orphan` finalizer,
 /// and removes it once the dependents' owner references are gone.
-fn is_orphan_deletion(meta: &kube::core::ObjectMeta, sets: &[Rc<serde_json::Value>]) -> bool {
+fn is_orphan_deletion(meta: &ObjectMeta, sets: &[Rc<DynamicObject>]) -> bool {
     const ORPHAN_FINALIZER: &str = "orphan";
     meta.finalizers.iter().flatten().any(|it| it == ORPHAN_FINALIZER)
-        || sets.iter().any(|set| write::controller_uid(set).is_none())
+        || sets.iter().any(|set| set.controller_uid().is_none())
 }
 
 /// Returns a minimal object that identifies a node's pod to the API server.
-fn pod_ref(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
-    serde_json::json!({
-        "kind": "Pod",
-        "metadata": { "name": node.pod, "namespace": cluster.metadata.namespace, "uid": node.uid },
-    })
-}
-
-/// Returns a warning if applying `desired`, which resulted in `version`, reverted a manual edit of
-/// the NetworkPolicy.
-fn drift_warning(
-    desired: &serde_json::Value,
-    live: &serde_json::Value,
-    version: Option<&str>,
-) -> Option<Event> {
-    let hash =
-        |it: &serde_json::Value| it["metadata"]["annotations"][render::RENDERED_ANNOTATION].clone();
-    let was_edited = desired["kind"] == "NetworkPolicy"
-        && hash(desired) == hash(live)
-        && live["metadata"]["resourceVersion"].as_str() != version;
-    let hint = "use networkPolicyPeers in a listener, or spec.networkPolicy";
-    Some(Event {
-        regarding: cache::owning_cluster(desired).filter(|_| was_edited)?,
-        is_warning: true,
-        reason: ClusterReason::DriftCorrected.as_str().to_owned(),
-        message: format!("reverted a manual change to {}; hint: {hint}", write::log_name(desired)),
-    })
-}
-
-/// Returns a message about external addresses that are not assigned yet, if any.
-fn pending_addresses(rendered: &render::Rendered) -> Option<String> {
-    let names = rendered.pending_listeners.join(", ");
-    (!names.is_empty())
-        .then(|| format!("waiting for Kubernetes to assign an address to listener {names}"))
-}
-
-/// Returns the reason why a Gateway has rejected one of the Cluster's TLSRoutes, if any.
-fn unaccepted_route(cluster: &Cluster, cache: &Cache) -> Option<String> {
-    let routes = cache.cluster_objects(
-        WatchedKind::TlsRoute,
-        &crds::resource::key(Kind::Cluster, &cluster.metadata),
-    );
-    routes.iter().find_map(|route| {
-        let parents = route["status"]["parents"].as_array()?.iter();
-        let mut conditions = parents.filter_map(|it| it["conditions"].as_array()).flatten();
-        let rejection =
-            conditions.find(|it| it["type"] == "Accepted" && it["status"] == "False")?;
-        Some(format!(
-            "{} is not accepted: {}",
-            write::log_name(route),
-            rejection["message"].as_str()?
-        ))
-    })
-}
-
-/// Returns an error message if the Cluster's name cannot be used for its objects.
-fn name_error(cluster: &Cluster) -> Option<String> {
-    let name = cluster.metadata.name.as_deref().unwrap_or_default();
-    let is_label = name.len() <= render::MAX_NAME_LEN && !name.contains('.');
-    (!is_label).then(|| {
-        format!(
-            "the name {name} cannot be used for pods: it must have at most {} letters, digits and \
-             hyphens, and no dot; hint: create a Cluster with another name",
-            render::MAX_NAME_LEN
-        )
-    })
+fn pod_ref(cluster: &Cluster, node: &RunningNode) -> Pod {
+    let metadata = ObjectMeta {
+        name: Some(node.pod.clone()),
+        namespace: cluster.metadata.namespace.clone(),
+        uid: node.uid().map(str::to_owned),
+        ..ObjectMeta::default()
+    };
+    Pod { metadata, spec: None, status: None }
 }
 
 impl Platform for Kubernetes {
@@ -437,65 +221,7 @@ impl Platform for Kubernetes {
     }
 
     fn brokers(&self, cluster: &Cluster) -> Option<RunningBrokers> {
-        let (cluster, spec_failure) = match self.feasible_cluster(cluster) {
-            Ok(feasible) => feasible,
-            Err(message) => {
-                let failure = Some(BrokerFailure::InvalidSpec(message));
-                return Some(RunningBrokers {
-                    is_synced: true,
-                    failure,
-                    ..RunningBrokers::default()
-                });
-            }
-        };
-        let cluster = &cluster;
-        let (rendered, out_of_sync) = self.desired_objects(cluster);
-        let cache = self.cache.borrow();
-        let obsolete = cache.obsolete_objects(cluster, &rendered);
-        let unmarked = volumes::claims_without_formed_label(cluster, &cache);
-        let effective = pods::effective_cluster(cluster, &cache);
-        let blocked = pending_addresses(&rendered)
-            .filter(|_| !rendered.is_complete)
-            .map(|it| it + "; changes to the brokers wait for it");
-        let wait_reason = self.render_inputs(cluster).blocked.or(blocked);
-        let rejected = out_of_sync
-            .iter()
-            .filter(|it| !rejected::is_console(it))
-            .find_map(|it| self.rejected.failure(it));
-        let mut running = match (
-            pods::running_brokers(&effective, &cluster.spec, &cache, self.world.clock.wall_ms()),
-            &wait_reason,
-        ) {
-            (None, None) => return None,
-            (running, _) => running.unwrap_or_default(),
-        };
-        let image = cluster.spec.image.clone().or_else(|| pods::image(cluster, &cache));
-        running.newer_image = image.filter(|it| *it != self.image).map(|_| self.image.clone());
-        running.console = diagnosis::console::state(
-            cluster,
-            &out_of_sync,
-            &self.rejected,
-            &cache,
-            self.world.clock.wall_ms(),
-        );
-        running.pending_expansion = volumes::pending_expansion(&effective, &cache);
-        running.pending_listener =
-            pending_addresses(&rendered).or_else(|| unaccepted_route(cluster, &cache));
-        running.failure = running
-            .failure
-            .or(rejected)
-            .or(wait_reason.map(BrokerFailure::Starting))
-            .or(spec_failure);
-        running.is_synced =
-            !out_of_sync.iter().any(|it| self.rejected.is_due(it, self.world.clock.tick()))
-                && volumes::unlabeled_claims(cluster, &cache).is_empty()
-                && cache.stateful_sets(cluster).iter().all(|set| pods::is_observed(set))
-                && volumes::unwatched_claims(cluster, &cache).is_empty()
-                && obsolete.is_empty()
-                && unmarked.is_empty()
-                && node_addresses::unresolved(cluster, &cache).is_empty()
-                && self.claims_to_expand(cluster).is_empty();
-        Some(running)
+        self.observe_brokers(cluster)
     }
 
     fn run_brokers<'a>(&'a self, cluster: &'a Cluster, _: i32) -> PlatformFuture<'a, ()> {
@@ -552,6 +278,10 @@ impl Platform for Kubernetes {
     }
 
     fn cluster_id(&self, cluster: &Cluster) -> Option<String> {
+        // A claim that cannot be parsed may have the ID.
+        if self.cache.borrow().check_readable(&cache::cluster_key(cluster)).is_err() {
+            return cluster.status.as_ref()?.cluster_id.clone();
+        }
         Some(self.render_inputs(cluster).cluster_id)
     }
 

@@ -6,41 +6,42 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use crds::Cluster;
 use crds::cluster::Listener;
-use crds::{Cluster, Kind};
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Api;
 use kube::api::ListParams;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::cache::{Cache, WatchedKind};
+use super::cache::Cache;
+use super::objects::{Object as _, PodExt as _};
+use super::render::manifest::variant_name;
 use super::render::{ADDRESS_TYPES_ANNOTATION, address_annotation};
 use super::write::Writer;
 use crate::platform::PlatformError;
 
 /// Returns the address that a pod advertises for a listener: the one that was looked up, or else
 /// its node's primary one.
-pub(super) fn advertised_address<'a>(pod: &'a Value, listener: &str) -> Option<&'a str> {
+pub(super) fn advertised_address<'a>(pod: &'a Pod, listener: &str) -> Option<&'a str> {
     if requested_types(pod).contains_key(listener) {
-        pod["metadata"]["annotations"][address_annotation(listener)].as_str()
+        pod.annotation(&address_annotation(listener))
     } else {
-        pod["status"]["hostIP"].as_str()
+        pod.host_ip()
     }
 }
 
 /// Returns the address types that a pod was created with, by listener.
-fn requested_types(pod: &Value) -> BTreeMap<String, Vec<String>> {
-    let types = pod["metadata"]["annotations"][ADDRESS_TYPES_ANNOTATION].as_str();
+fn requested_types(pod: &Pod) -> BTreeMap<String, Vec<String>> {
+    let types = pod.annotation(ADDRESS_TYPES_ANNOTATION);
     types.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default()
 }
 
 /// Returns the scheduled pods that lack an address.
-pub(super) fn unresolved(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
-    let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-    let mut pods = cache.cluster_objects(WatchedKind::Pod, &key);
+pub(super) fn unresolved(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Pod>> {
+    let mut pods = cache.pods(cluster);
     pods.retain(|pod| {
-        pod["spec"]["nodeName"].is_string()
-            && pod["metadata"]["deletionTimestamp"].is_null()
+        pod.node_name().is_some()
+            && !pod.is_terminating()
             && requested_types(pod)
                 .keys()
                 .any(|listener| advertised_address(pod, listener).is_none())
@@ -52,7 +53,7 @@ pub(super) fn unresolved(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
 pub(super) async fn resolve(
     writer: &Writer,
     cluster: &Cluster,
-    pods: &[Rc<Value>],
+    pods: &[Rc<Pod>],
 ) -> Result<(), PlatformError> {
     let mut result = Ok(());
     for pod in pods {
@@ -63,19 +64,19 @@ pub(super) async fn resolve(
 
 /// Annotates one pod. Uses the types of the current spec, not the pod's, so that correcting the
 /// spec starts a pod that is waiting.
-async fn resolve_pod(writer: &Writer, cluster: &Cluster, pod: &Value) -> Result<(), PlatformError> {
-    let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
-    let mut annotations = json!({});
+async fn resolve_pod(writer: &Writer, cluster: &Cluster, pod: &Pod) -> Result<(), PlatformError> {
+    let node = pod.node_name().unwrap_or_default();
+    let mut annotations = BTreeMap::new();
     for name in requested_types(pod).into_keys() {
         let listener = cluster.spec.listeners.iter().find(|it| it.name == name);
         let address = match listener.filter(|it| !it.node_address_types.is_empty()) {
-            Some(listener) => json!(lookup_address(writer, node, listener).await?),
-            None => pod["status"]["hostIP"].clone(),
+            Some(listener) => Some(lookup_address(writer, node, listener).await?),
+            None => pod.host_ip().map(str::to_owned),
         };
-        annotations[address_annotation(&name)] = address;
+        annotations.insert(address_annotation(&name), address);
     }
     // With the uid, a later pod of the same name on another node is left alone.
-    let metadata = json!({ "uid": pod["metadata"]["uid"], "annotations": annotations });
+    let metadata = json!({ "uid": pod.uid(), "annotations": annotations });
     writer.merge(pod, json!({ "metadata": metadata })).await
 }
 
@@ -83,9 +84,9 @@ async fn resolve_pod(writer: &Writer, cluster: &Cluster, pod: &Value) -> Result<
 pub(super) async fn check(
     writer: &Writer,
     cluster: &Cluster,
-    pod: &Value,
+    pod: &Pod,
 ) -> Result<(), PlatformError> {
-    let Some(node) = pod["spec"]["nodeName"].as_str() else { return Ok(()) };
+    let Some(node) = pod.node_name() else { return Ok(()) };
     for listener in cluster.spec.listeners.iter().filter(|it| !it.node_address_types.is_empty()) {
         lookup_address(writer, node, listener).await?;
     }
@@ -112,7 +113,7 @@ async fn lookup_address(
         response.items.into_iter().filter_map(|it| it.status?.addresses).flatten().collect();
     let types = &listener.node_address_types;
     let address =
-        types.iter().find_map(|type_| addresses.iter().find(|it| json!(type_) == it.type_));
+        types.iter().find_map(|type_| addresses.iter().find(|it| variant_name(type_) == it.type_));
     address.map(|it| it.address.clone()).ok_or_else(|| {
         PlatformError::Invalid(format!(
             "node {node} has no address of the types {}; hint: add InternalIP to the \

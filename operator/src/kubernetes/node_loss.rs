@@ -1,11 +1,13 @@
 //! Detects local volumes whose Kubernetes node is lost.
 
-use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, PersistentVolume};
+use k8s_openapi::api::core::v1::{
+    Node, NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim,
+};
 use kube::api::ListParams;
 use kube::{Api, Client};
-use serde_json::Value;
 
 use super::PlatformError;
+use super::objects::ClaimExt as _;
 
 /// Suffixes of the labels that identify a single node, as storage drivers use them in a volume's
 /// node affinity: `kubernetes.io/hostname`, `topology.topolvm.io/node` and `openebs.io/nodename`. A
@@ -19,10 +21,10 @@ const NODE_LABEL_SUFFIXES: [&str; 4] = ["hostname", "node", "nodename", "nodeid"
 /// If a request to the API server fails, for example because a permission is missing.
 pub(super) async fn is_volume_lost(
     client: &Client,
-    claim: &Value,
+    claim: &PersistentVolumeClaim,
     since_ms: i64,
 ) -> Result<bool, PlatformError> {
-    let Some(name) = claim["spec"]["volumeName"].as_str() else { return Ok(false) };
+    let Some(name) = claim.volume_name() else { return Ok(false) };
     let volumes: Api<PersistentVolume> = Api::all(client.clone());
     let Some(volume) = volumes.get_opt(name).await.map_err(|it| permission_error(name, &it))?
     else {

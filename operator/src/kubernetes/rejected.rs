@@ -5,8 +5,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde_json::Value;
+use kube::core::DynamicObject;
 
+use super::objects::Object as _;
 use super::{BrokerFailure, PlatformError, render};
 
 const RETRY_AFTER: Duration = Duration::from_secs(20);
@@ -20,12 +21,11 @@ impl RejectedObjects {
     /// Returns any other error.
     pub(super) fn tolerate(
         &self,
-        object: &Value,
+        object: &DynamicObject,
         error: PlatformError,
         now: Duration,
     ) -> Result<(), PlatformError> {
-        let is_optional =
-            object["metadata"]["labels"][render::LISTENER_LABEL].is_string() || is_console(object);
+        let is_optional = object.label(render::LISTENER_LABEL).is_some() || is_console(object);
         let failure = match error {
             PlatformError::Invalid(message) if is_optional => BrokerFailure::InvalidSpec(message),
             PlatformError::Forbidden(message) if is_optional => BrokerFailure::Forbidden(message),
@@ -37,20 +37,20 @@ impl RejectedObjects {
         Ok(())
     }
 
-    pub(super) fn is_due(&self, object: &Value, now: Duration) -> bool {
+    pub(super) fn is_due(&self, object: &DynamicObject, now: Duration) -> bool {
         self.0.borrow().get(hash(object)).is_none_or(|(_, retry_at)| *retry_at <= now)
     }
 
-    pub(super) fn failure(&self, object: &Value) -> Option<BrokerFailure> {
+    pub(super) fn failure(&self, object: &DynamicObject) -> Option<BrokerFailure> {
         self.0.borrow().get(hash(object)).map(|(failure, _)| failure.clone())
     }
 }
 
 /// Whether one of a Cluster's objects runs its console.
-pub(super) fn is_console(object: &Value) -> bool {
-    object["kind"] == "Deployment"
+pub(super) fn is_console(object: &DynamicObject) -> bool {
+    object.kind() == "Deployment"
 }
 
-fn hash(object: &Value) -> &str {
-    object["metadata"]["annotations"][render::RENDERED_ANNOTATION].as_str().unwrap_or_default()
+fn hash(object: &DynamicObject) -> &str {
+    object.rendered_hash().unwrap_or_default()
 }

@@ -4,10 +4,20 @@
 //! field is present with an equivalent value. Lists of named items may also contain items of other
 //! field managers, which the API server keeps on every apply.
 
-use serde_json::Value;
+use kube::core::{DynamicObject, ObjectMeta};
+use serde_json::{Value, json};
 
 /// Whether `live` has every field of `desired`.
-pub(super) fn is_subset(desired: &Value, live: &Value) -> bool {
+pub(super) fn is_applied(desired: &DynamicObject, live: &DynamicObject) -> bool {
+    has_metadata(&desired.metadata, &live.metadata) && is_subset(&desired.data, &live.data)
+}
+
+/// Like [`is_applied`], for metadata alone.
+pub(super) fn has_metadata(desired: &ObjectMeta, live: &ObjectMeta) -> bool {
+    is_subset(&json!(desired), &json!(live))
+}
+
+fn is_subset(desired: &Value, live: &Value) -> bool {
     matches_field(desired, live, "")
 }
 

@@ -11,7 +11,7 @@ use world::real::RealOptions;
 
 use super::cache::WatchedKind;
 use super::events::Events;
-use super::fake::ApiServer;
+use super::fake::{ApiServer, dynamic};
 use super::run::Options;
 use super::uninstall::remove_all_finalizers;
 use super::{Cache, FINALIZER, Kubernetes, Stats, Writer};

@@ -9,11 +9,11 @@ use std::rc::Rc;
 
 use crds::Key;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use kube::api::{ApiResource, DynamicObject};
+use kube::api::{ApiResource, DynamicObject, TypeMeta};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt as _, watcher as watch};
 use kube::{Api, Client};
-use serde_json::Value;
+
 use tokio::sync::Notify;
 
 use super::Kubernetes;
@@ -153,8 +153,8 @@ pub(super) async fn run_watch(
         match events.try_next().await {
             Ok(Some(Event::Init)) => listed.clear(),
             Ok(Some(Event::InitApply(object))) => {
-                let object = to_json(watched, object);
-                listed.extend(namespaced_name(&object));
+                let object = normalize(watched, object);
+                listed.push(namespaced_name(&object));
                 kubernetes.on_applied(watched, object, &triggers);
             }
             Ok(Some(Event::InitDone)) => {
@@ -174,11 +174,11 @@ pub(super) async fn run_watch(
                 last_error.clear();
             }
             Ok(Some(Event::Apply(object))) => {
-                let object = to_json(watched, object);
+                let object = normalize(watched, object);
                 kubernetes.on_applied(watched, object, &triggers);
             }
             Ok(Some(Event::Delete(object))) => {
-                let object = to_json(watched, object);
+                let object = normalize(watched, object);
                 kubernetes.on_deleted(watched, &object);
                 triggers.add(kubernetes.cache.borrow_mut().on_deleted(watched, &object));
             }
@@ -234,21 +234,16 @@ pub(super) fn api_resource(watched: WatchedKind) -> ApiResource {
     }
 }
 
-/// Converts an object to JSON without its managed fields. Adds `kind` and `apiVersion`, which list
-/// items lack.
-fn to_json(watched: WatchedKind, mut object: DynamicObject) -> Value {
+/// Removes an object's managed fields. Adds `kind` and `apiVersion`, which list items lack.
+pub(super) fn normalize(watched: WatchedKind, mut object: DynamicObject) -> DynamicObject {
     object.metadata.managed_fields = None;
-    let (group, version, kind, _) = watched.api_names();
-    let mut value = serde_json::to_value(object).unwrap_or_default();
-    value["kind"] = kind.into();
-    value["apiVersion"] =
-        if group.is_empty() { version.into() } else { format!("{group}/{version}").into() };
-    if watched == WatchedKind::ConfigMap {
-        // Anyone can put large data into a ConfigMap with the operator's label. The operator writes
-        // and reads only `data`.
-        if let Some(value) = value.as_object_mut() {
-            value.remove("binaryData");
-        }
+    let ApiResource { api_version, kind, .. } = api_resource(watched);
+    object.types = Some(TypeMeta { api_version, kind });
+    // Anyone can put large data into a ConfigMap with the operator's label. The operator writes
+    // and reads only `data`.
+    if let Some(fields) = object.data.as_object_mut().filter(|_| watched == WatchedKind::ConfigMap)
+    {
+        fields.remove("binaryData");
     }
-    value
+    object
 }

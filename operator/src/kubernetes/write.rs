@@ -15,7 +15,8 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::cache::{WatchedKind, owning_cluster};
+use super::cache::WatchedKind;
+use super::objects::Object;
 use super::watch::api_resource;
 use super::{FINALIZER, MAX_CONCURRENT_RECONCILES, PlatformError, render};
 
@@ -46,13 +47,13 @@ impl Writer {
     /// name is taken.
     pub(super) async fn apply(
         &self,
-        object: &Value,
-        live: Option<&Value>,
+        object: &DynamicObject,
+        live: Option<&DynamicObject>,
     ) -> Result<Option<String>, PlatformError> {
-        let kind = object["kind"].as_str().unwrap_or_default();
+        let kind = object.kind();
         let api = self.api(object)?;
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        let name = object.name();
         let existing = match live {
             Some(_) => None,
             None => {
@@ -60,27 +61,27 @@ impl Writer {
                 api.get_opt(name).await.map_err(|error| api_error(kind, name, &error))?
             }
         };
-        let existing = existing.and_then(|existing| serde_json::to_value(existing).ok());
+
         if let Some(existing) =
-            live.or(existing.as_ref()).filter(|existing| !is_owned(object, existing))
+            live.or(existing.as_ref()).filter(|existing| !is_owned(object, *existing))
         {
             return Err(name_conflict(object, existing));
         }
         let _permit = self.write_permit().await?;
         let applied = api.patch(name, &parameters, &Patch::Apply(object)).await;
         let applied = applied.map_err(|error| api_error(kind, name, &error))?;
-        tracing::info!(resource = %log_name(object), "applied");
+        tracing::info!(resource = %object.log_name(), "applied");
         Ok(applied.metadata.resource_version)
     }
 
     /// Annotates a pod so that the operator restarts it once that is safe.
-    pub(super) async fn request_restart(&self, pod: &Value) -> Result<(), PlatformError> {
+    pub(super) async fn request_restart(&self, pod: &dyn Object) -> Result<(), PlatformError> {
         self.annotate(pod, render::RESTART_ANNOTATION, "asked").await
     }
 
     pub(super) async fn annotate(
         &self,
-        object: &Value,
+        object: &dyn Object,
         key: &str,
         value: &str,
     ) -> Result<(), PlatformError> {
@@ -88,18 +89,26 @@ impl Writer {
     }
 
     /// Sets a label on a claim to `true`.
-    pub(super) async fn set_label(&self, claim: &Value, label: &str) -> Result<(), PlatformError> {
+    pub(super) async fn set_label(
+        &self,
+        claim: &dyn Object,
+        label: &str,
+    ) -> Result<(), PlatformError> {
         self.merge(claim, json!({ "metadata": { "labels": { label: "true" } } })).await
     }
 
     /// Sets the storage request of a claim.
-    pub(super) async fn expand(&self, claim: &Value, size: &str) -> Result<(), PlatformError> {
+    pub(super) async fn expand(&self, claim: &dyn Object, size: &str) -> Result<(), PlatformError> {
         self.merge(claim, json!({ "spec": { "resources": { "requests": { "storage": size } } } }))
             .await
     }
 
     /// Scales a StatefulSet to this range of ordinals.
-    pub(super) async fn scale(&self, set: &Value, pods: &Range<i32>) -> Result<(), PlatformError> {
+    pub(super) async fn scale(
+        &self,
+        set: &dyn Object,
+        pods: &Range<i32>,
+    ) -> Result<(), PlatformError> {
         let (start, replicas) = (pods.start, pods.end - pods.start);
         let spec = json!({ "replicas": replicas, "ordinals": { "start": start } });
         self.merge(set, json!({ "spec": spec })).await
@@ -115,10 +124,14 @@ impl Writer {
     }
 
     /// Applies a merge patch to a managed object.
-    pub(super) async fn merge(&self, object: &Value, patch: Value) -> Result<(), PlatformError> {
-        let kind = object["kind"].as_str().unwrap_or_default();
+    pub(super) async fn merge(
+        &self,
+        object: &dyn Object,
+        patch: Value,
+    ) -> Result<(), PlatformError> {
+        let kind = object.kind();
         let _permit = self.write_permit().await?;
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        let name = object.name();
         let parameters =
             PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
         let patched = self.api(object)?.patch(name, &parameters, &Patch::Merge(patch)).await;
@@ -131,24 +144,24 @@ impl Writer {
     }
 
     /// Deletes a managed object, with a UID precondition so that a replacement is not deleted.
-    pub(super) async fn delete(&self, object: &Value) -> Result<(), PlatformError> {
+    pub(super) async fn delete(&self, object: &dyn Object) -> Result<(), PlatformError> {
         self.delete_with_grace(object, None).await
     }
 
     /// Deletes a pod without a grace period, for a node that cannot confirm its termination.
-    pub(super) async fn force_delete(&self, pod: &Value) -> Result<(), PlatformError> {
+    pub(super) async fn force_delete(&self, pod: &dyn Object) -> Result<(), PlatformError> {
         self.delete_with_grace(pod, Some(0)).await
     }
 
     async fn delete_with_grace(
         &self,
-        object: &Value,
+        object: &dyn Object,
         grace: Option<u32>,
     ) -> Result<(), PlatformError> {
-        let kind = object["kind"].as_str().unwrap_or_default();
+        let kind = object.kind();
         let _permit = self.write_permit().await?;
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let uid = object["metadata"]["uid"].as_str().map(str::to_owned);
+        let name = object.name();
+        let uid = object.uid().map(str::to_owned);
         let parameters = DeleteParams {
             preconditions: Some(Preconditions { uid, resource_version: None }),
             grace_period_seconds: grace,
@@ -156,7 +169,7 @@ impl Writer {
         };
         match self.api(object)?.delete(name, &parameters).await {
             Ok(_) => {
-                tracing::info!(resource = %log_name(object), "deleted");
+                tracing::info!(resource = %object.log_name(), "deleted");
                 Ok(())
             }
             Err(kube::Error::Api(status)) if status.code == 404 || status.code == 409 => Ok(()),
@@ -236,43 +249,39 @@ impl Writer {
         }
     }
 
-    fn api(&self, object: &Value) -> Result<Api<DynamicObject>, PlatformError> {
-        let kind = object["kind"].as_str().unwrap_or_default();
-        let watched = WatchedKind::all().find(|it| it.api_names().2 == kind);
+    fn api(&self, object: &dyn Object) -> Result<Api<DynamicObject>, PlatformError> {
+        let kind = object.kind();
+        let watched = WatchedKind::from_kind(kind);
         let watched = watched.ok_or_else(|| {
             PlatformError::Failed(format!("{kind} is not a kind that the operator manages"))
         })?;
-        let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
-        Ok(Api::namespaced_with(self.client.clone(), namespace, &api_resource(watched)))
+
+        Ok(Api::namespaced_with(self.client.clone(), object.namespace(), &api_resource(watched)))
     }
 }
 
 /// Whether `existing` has the same controller as `object`, or was orphaned by a Cluster of the same
 /// name (`--cascade=orphan`).
-fn is_owned(object: &Value, existing: &Value) -> bool {
-    match controller_uid(existing) {
-        Some(owner) => controller_uid(object) == Some(owner),
-        None => owning_cluster(existing).is_some_and(|owner| owning_cluster(object) == Some(owner)),
+fn is_owned(object: &dyn Object, existing: &dyn Object) -> bool {
+    match existing.controller_uid() {
+        Some(owner) => object.controller_uid() == Some(owner),
+        None => {
+            existing.owning_cluster().is_some_and(|owner| object.owning_cluster() == Some(owner))
+        }
     }
-}
-
-/// Returns the UID in an object's controller owner reference.
-pub(super) fn controller_uid(object: &Value) -> Option<&str> {
-    let owners = object["metadata"]["ownerReferences"].as_array()?;
-    owners.iter().find(|owner| owner["controller"] == true)?["uid"].as_str()
 }
 
 /// Returns the error for a name that is taken. An object of an earlier Cluster of the same name is
 /// about to be garbage collected; any other conflict is permanent.
-fn name_conflict(object: &Value, existing: &Value) -> PlatformError {
-    let kind = object["kind"].as_str().unwrap_or_default();
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    let new = owning_cluster(object);
+fn name_conflict(object: &dyn Object, existing: &dyn Object) -> PlatformError {
+    let kind = object.kind();
+    let name = object.name();
+    let new = object.owning_cluster();
     let is_connect = new.as_ref().is_some_and(|it| it.kind == Kind::Connect);
     let hint = |names: &str| {
         format!("give the new {} another name", if is_connect { "Connect" } else { names })
     };
-    match owning_cluster(existing) {
+    match existing.owning_cluster() {
         Some(owner) if new.as_ref() == Some(&owner) => PlatformError::Failed(format!(
             "{kind} {name} belongs to an earlier {} of this name and is being removed",
             owner.kind
@@ -288,13 +297,6 @@ fn name_conflict(object: &Value, existing: &Value) -> PlatformError {
             hint("Cluster, pool or listener")
         )),
     }
-}
-
-/// Formats an object for logs in the same way as a resource: `StatefulSet default/demo`.
-pub(super) fn log_name(object: &Value) -> String {
-    let field = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
-    let kind = object["kind"].as_str().unwrap_or_default();
-    format!("{kind} {}/{}", field("namespace"), field("name"))
 }
 
 /// Converts an API server error to a [`PlatformError`] with a hint.

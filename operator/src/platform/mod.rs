@@ -15,9 +15,11 @@ use crate::kafka::{Admin, AdminError};
 use crate::security::SecurityPlatform;
 
 mod connect;
+mod node;
 mod resources;
 
 pub use connect::{ConnectPlatform, WorkerLayout, WorkerRevision, Workers};
+pub use node::{PodState, ProcessState, RunningNode, VolumeState};
 pub(crate) use resources::ResourceMap;
 pub use resources::Resources;
 
@@ -214,20 +216,6 @@ pub enum ConsoleState {
     Down(String),
 }
 
-impl RunningNode {
-    /// Returns the name of the node's StatefulSet.
-    pub(crate) fn stateful_set(&self) -> &str {
-        self.pod.rsplit_once('-').map_or("", |(set, _)| set)
-    }
-
-    /// Whether the node is fenced and its broker has stopped. The pod keeps running, so that its
-    /// disk can be inspected.
-    pub(crate) fn is_fenced_and_stopped(&self) -> bool {
-        let is_current = self.is_running && !self.is_terminating && !self.is_outdated;
-        self.is_fenced && is_current && !self.is_ready
-    }
-}
-
 impl RunningBrokers {
     /// Returns the IDs of the nodes that match `predicate`.
     pub(crate) fn node_ids<'a>(
@@ -242,47 +230,6 @@ impl RunningBrokers {
         let stopped = self.node_ids(|node| node.is_broker && node.is_fenced_and_stopped()).count();
         self.count - i32::try_from(stopped).unwrap_or(0)
     }
-}
-
-/// A Kafka node that runs as a pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RunningNode {
-    /// Whether the Cluster has neither the pod nor its StatefulSet. The name may then be that of another Cluster's pod.
-    pub is_name_unclaimed: bool,
-    /// The Kafka node ID.
-    pub id: i32,
-    /// The pod's name.
-    pub pod: String,
-    /// The pod's UID; `None` while the pod does not exist.
-    pub uid: Option<String>,
-    /// Whether the pod is ready, so that Services route to it.
-    pub is_ready: bool,
-    /// Whether the broker's process is running. If it is not, deleting the pod disrupts nothing.
-    pub is_running: bool,
-    /// Whether the broker has just exited after a long run, so that its pod will probably start it again.
-    pub is_restarting_in_place: bool,
-    /// Whether the pod is being deleted.
-    pub is_terminating: bool,
-    /// Whether the user asked to keep the broker stopped, while its pod and volume remain.
-    pub is_fenced: bool,
-    /// Whether the pod runs an earlier spec and needs a restart.
-    pub is_outdated: bool,
-    /// Whether the node has the broker role, and so hosts partitions.
-    pub is_broker: bool,
-    /// The Kubernetes node that the pod is scheduled on.
-    pub kube_node: Option<String>,
-    /// How long the pod has been past its deletion deadline, or unschedulable because of its
-    /// volume.
-    pub stuck_for: Option<Duration>,
-    /// Whether the volume will be lost when the pod is deleted, because its claim was deleted or it
-    /// is ephemeral.
-    pub is_losing_volume: bool,
-    /// Whether only the pod keeps its claim from being removed.
-    pub has_deleted_claim: bool,
-    /// Whether the node is no longer in the spec, and is to be removed by a scale-down.
-    pub is_leaving: bool,
-    /// The storage limit in bytes, derived from the volume's capacity.
-    pub storage_limit: Option<i64>,
 }
 
 /// The kind of error that ends a broker's process. In a pod, the broker writes it to its log for the operator.

@@ -8,7 +8,7 @@ use super::status::{emit_events, write_status};
 use super::{ReconcileResult, Requeue};
 use crate::cluster;
 use crate::now::Now;
-use crate::platform::{Platform, PlatformError, Resources, RunningBrokers};
+use crate::platform::{Platform, PlatformError, Resources, RunningBrokers, RunningNode};
 use crate::security;
 
 pub(super) async fn reconcile(
@@ -47,7 +47,7 @@ pub(super) async fn reconcile(
         observed = cluster::observe(cluster, platform).await;
     }
     // A change to security must not make a missing broker look like a rolling restart.
-    if observed.running.as_ref().is_some_and(|it| it.nodes.iter().all(|node| node.is_ready)) {
+    if observed.running.as_ref().is_some_and(|it| it.nodes.iter().all(RunningNode::is_ready)) {
         plan.progress = plan.progress.or_else(|| security_outcome.progress.first().cloned());
     }
     let permanent_error =

@@ -7,57 +7,61 @@ use crds::cluster::PoolRoles;
 use crds::console::{CONSOLE_PORT, Console};
 use crds::listener::Listener;
 use crds::template::Template;
-use serde_json::{Value, json};
+use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec};
+use k8s_openapi::api::core::v1::{
+    Container, PodSpec, Probe, ProjectedVolumeSource, SecretProjection, ServicePort, ServiceSpec,
+    Volume, VolumeProjection,
+};
+use kube::core::{DynamicObject, ObjectMeta};
+use serde_json::json;
 
-use super::stateful_set::{container_security_context, security_context};
-use super::{RenderContext, SETTINGS_ANNOTATION, fnv, merge, overrides, services};
+use super::manifest::{IngressRule, Labels, label_selector, labels, manifest, network_policy};
+use super::overrides::{PodTemplate, pod_metadata};
+use super::pod::{self, DefaultResources};
+use super::{RenderContext, SETTINGS_ANNOTATION, fnv, services};
 use crate::security;
 
 /// The label on the console's pods that names their Cluster.
 pub(crate) const CONSOLE_LABEL: &str = "klamm.io/console";
 const FILES_DIR: &str = "/etc/klamm-console";
+const RESOURCES: DefaultResources =
+    DefaultResources { cpu: "50m", memory: "64Mi", memory_limit: "512Mi" };
 
-pub(super) fn selector(ctx: &RenderContext<'_>) -> Value {
-    json!({ CONSOLE_LABEL: ctx.cluster_name() })
+pub(super) fn selector(ctx: &RenderContext<'_>) -> Labels {
+    labels([(CONSOLE_LABEL, ctx.cluster_name())])
 }
 
-pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {
+pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<DynamicObject> {
     let spec = &ctx.cluster.spec;
     let Some((console, listener)) = spec.console.as_ref().zip(spec.console_listener()) else {
         return Vec::new();
     };
-    let object = |api_version, kind, spec: Value| {
-        let metadata = json!({ "labels": { "app.kubernetes.io/component": "console" } });
-        ctx.object(
-            api_version,
-            kind,
-            &ctx.name("console"),
-            json!({ "metadata": metadata, "spec": spec }),
-        )
-    };
+    let mut labels = ctx.labels();
+    labels.insert("app.kubernetes.io/component".to_owned(), "console".to_owned());
+    let metadata = ObjectMeta { labels: Some(labels), ..ctx.metadata(&ctx.name("console")) };
     let mut objects = Vec::new();
-    if spec.network_policy.as_ref().is_none_or(|it| it.enabled != Some(false)) {
+    if ctx.has_network_policy() {
         // Whoever reaches the console can use its listener.
-        let mut rule = json!({ "ports": [{ "protocol": "TCP", "port": CONSOLE_PORT }] });
-        if !listener.network_policy_peers.is_empty() {
-            rule["from"] = json!(listener.network_policy_peers);
-        }
-        let policy = json!({ "podSelector": { "matchLabels": selector(ctx) }, "policyTypes": ["Ingress"], "ingress": [rule] });
-        objects.push(object("networking.k8s.io/v1", "NetworkPolicy", policy));
+        let peers = listener.network_policy_peers.clone();
+        let rule = IngressRule { ports: vec![CONSOLE_PORT.into()], peers };
+        objects.push(network_policy(metadata.clone(), selector(ctx), vec![rule]));
     }
-    // A browser's login is known only to the pod that took it.
-    let ports = json!([{ "name": "console", "port": CONSOLE_PORT, "targetPort": "console" }]);
-    objects.push(object(
-        "v1",
-        "Service",
-        json!({ "selector": selector(ctx), "sessionAffinity": "ClientIP", "ports": ports }),
-    ));
-    let deployment = json!({
-        "replicas": if spec.hibernated { 0 } else { console.replicas.unwrap_or(1) },
-        "selector": { "matchLabels": selector(ctx) },
-        "template": pod_template(ctx, console, &listener),
-    });
-    objects.push(object("apps/v1", "Deployment", deployment));
+    let port = services::port("console", CONSOLE_PORT.into());
+    let service = ServiceSpec {
+        selector: Some(selector(ctx)),
+        // A browser's login is known only to the pod that took it.
+        session_affinity: Some("ClientIP".to_owned()),
+        ports: Some(vec![ServicePort { protocol: None, app_protocol: None, ..port }]),
+        ..Default::default()
+    };
+    objects.push(services::service(metadata.clone(), service));
+    let deployment = DeploymentSpec {
+        replicas: Some(if spec.hibernated { 0 } else { console.replicas.unwrap_or(1) }),
+        selector: label_selector(selector(ctx)),
+        ..Default::default()
+    };
+    let deployment = manifest(&Deployment { metadata, spec: Some(deployment), status: None });
+    objects.push(pod_template(ctx, console, &listener).into_workload(deployment));
     objects
 }
 
@@ -158,56 +162,54 @@ fn effective_template(ctx: &RenderContext<'_>, console: &Console) -> Template {
     }
 }
 
-fn pod_template(ctx: &RenderContext<'_>, console: &Console, listener: &Listener) -> Value {
+fn pod_template(ctx: &RenderContext<'_>, console: &Console, listener: &Listener) -> PodTemplate {
     let files = files(ctx, console, listener);
     let template = effective_template(ctx, console);
-    let probe = |period: i32| json!({ "httpGet": { "path": "/healthz", "port": "console" }, "periodSeconds": period, "timeoutSeconds": 5 });
-    let mut spec = json!({
-        "automountServiceAccountToken": false,
-        "enableServiceLinks": false,
-        "terminationGracePeriodSeconds": template.termination_grace_period_seconds,
-        "securityContext": security_context(ctx.inputs.is_openshift),
-        "containers": [{
-            "name": "console",
-            "image": ctx.cluster.spec.image.as_ref().unwrap_or(&ctx.inputs.image),
-            "args": arguments(ctx, console, listener, &files),
-            // An older image would refuse the flag.
-            "env": [{ "name": "CONSOLE_CLUSTER_NAME", "value": format!("{}/{}", ctx.namespace(), ctx.cluster_name()) }],
-            "ports": [{ "name": "console", "containerPort": CONSOLE_PORT }],
-            "resources": { "requests": { "cpu": "50m", "memory": "64Mi" }, "limits": { "memory": "512Mi" } },
-            "readinessProbe": probe(2),
-            "livenessProbe": probe(20),
-            "securityContext": container_security_context(),
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-        }],
-    });
-    if !files.is_empty() {
-        let source = |(flag, name, key): &File| json!({ "secret": { "name": name, "items": [{ "key": key, "path": flag }] } });
-        spec["volumes"] = json!([{ "name": "files", "projected": { "sources": files.iter().map(source).collect::<Value>() } }]);
-        spec["containers"][0]["volumeMounts"] =
-            json!([{ "name": "files", "mountPath": FILES_DIR, "readOnly": true }]);
-    }
-    if let Some(resources) = &template.resources {
-        spec["containers"][0]["resources"] = json!(resources);
-    }
-    overrides::apply_with_placement(&mut spec, &template);
+    let probe = |period: i32| Probe {
+        http_get: Some(pod::http_get("/healthz", "console")),
+        period_seconds: Some(period),
+        timeout_seconds: Some(5),
+        ..Default::default()
+    };
+    let cluster = format!("{}/{}", ctx.namespace(), ctx.cluster_name());
+    let container = Container {
+        args: Some(arguments(ctx, console, listener, &files)),
+        // An older image would refuse the flag.
+        env: Some(vec![pod::variable("CONSOLE_CLUSTER_NAME", &cluster)]),
+        ports: Some(vec![pod::container_port("console", CONSOLE_PORT)]),
+        resources: Some(pod::resources(&template, &RESOURCES)),
+        readiness_probe: Some(probe(2)),
+        liveness_probe: Some(probe(20)),
+        volume_mounts: (!files.is_empty()).then(|| vec![pod::read_only_mount("files", FILES_DIR)]),
+        ..pod::restricted_container("console", ctx.image())
+    };
+    let spec = PodSpec {
+        containers: vec![container],
+        volumes: (!files.is_empty()).then(|| vec![files_volume(&files)]),
+        ..pod::restricted_pod(&template, ctx.inputs.is_openshift)
+    };
     // The console reads the CAs when it starts, so new ones replace its pods.
     let mut hash = fnv::Fnv::default();
-    ctx.inputs
-        .tls
-        .iter()
-        .filter(|_| listener.tls)
-        .for_each(|it| hash.write(it.trusted_cluster_cas().as_bytes()));
-    let labels = json!({
-        "app.kubernetes.io/name": "klamm",
-        "app.kubernetes.io/component": "console",
-        "app.kubernetes.io/managed-by": "klamm",
-        CONSOLE_LABEL: ctx.cluster_name(),
-    });
-    let mut metadata = overrides::pod_metadata(&template);
-    merge(
-        &mut metadata,
-        json!({ "labels": labels, "annotations": { SETTINGS_ANNOTATION: hash.to_string() } }),
-    );
-    json!({ "metadata": metadata, "spec": spec })
+    if let Some(tls) = ctx.inputs.tls.as_ref().filter(|_| listener.tls) {
+        hash.write(tls.trusted_cluster_cas().as_bytes());
+    }
+    let annotations = labels([(SETTINGS_ANNOTATION, &hash.to_string())]);
+    let own_labels = labels([
+        ("app.kubernetes.io/name", "klamm"),
+        ("app.kubernetes.io/component", "console"),
+        ("app.kubernetes.io/managed-by", "klamm"),
+        (CONSOLE_LABEL, ctx.cluster_name()),
+    ]);
+    PodTemplate::new(pod_metadata(&template, own_labels, annotations), spec, &template)
+}
+
+fn files_volume(files: &[File]) -> Volume {
+    let source = |(flag, name, key): &File| {
+        let items = Some(vec![pod::key_to_path(key, flag)]);
+        let secret = SecretProjection { name: name.clone(), items, optional: None };
+        VolumeProjection { secret: Some(secret), ..Default::default() }
+    };
+    let sources = Some(files.iter().map(source).collect());
+    let projected = Some(ProjectedVolumeSource { sources, default_mode: None });
+    Volume { name: "files".to_owned(), projected, ..Default::default() }
 }

@@ -1,103 +1,108 @@
 //! The Services, Ingresses and TLSRoutes of an external listener: one for the bootstrap and one per broker. Performs no I/O.
 
 use crds::cluster::{Listener, ListenerType};
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{ServicePort, ServiceSpec};
+use k8s_openapi::api::networking::v1::{
+    HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressRule,
+    IngressServiceBackend, IngressSpec, IngressTLS, ServiceBackendPort,
+};
+use kube::core::{DynamicObject, ObjectMeta};
+use serde_json::json;
 
-use super::services::port;
-use super::{LISTENER_LABEL, Node, RenderContext, merge};
+use super::manifest::{Labels, labels, manifest, non_empty, variant_name};
+use super::services::{port, service};
+use super::{LISTENER_LABEL, Node, RenderContext};
 
 const POD_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 
-pub(super) fn render(ctx: &RenderContext<'_>, listener: &Listener) -> Vec<Value> {
+pub(super) fn render(ctx: &RenderContext<'_>, listener: &Listener) -> Vec<DynamicObject> {
     let mut objects = Vec::new();
     let brokers = ctx.nodes.iter().filter(|node| node.is_broker()).map(Some);
     for node in [None].into_iter().chain(brokers) {
         let id = node.map(|it| it.id);
         let name = ctx.name(&listener.name) + &id.map(|id| format!("-{id}")).unwrap_or_default();
-        let mut add = |api_version, kind, annotations: Value, spec: Value| {
-            let metadata =
-                json!({ "labels": { LISTENER_LABEL: listener.name }, "annotations": annotations });
-            objects.push(ctx.object(
-                api_version,
-                kind,
-                &name,
-                json!({ "metadata": metadata, "spec": spec }),
-            ));
+        let metadata = |annotations: Labels| {
+            let mut labels = ctx.labels();
+            labels.insert(LISTENER_LABEL.to_owned(), listener.name.clone());
+            ObjectMeta {
+                labels: Some(labels),
+                annotations: Some(annotations),
+                ..ctx.metadata(&name)
+            }
         };
-        let annotations = json!(listener.annotations_of(id));
+        let (annotations, spec) = (listener.annotations_of(id), service_spec(ctx, listener, node));
         if !listener.type_.is_routed() {
-            add("v1", "Service", annotations, service(ctx, listener, node));
+            objects.push(service(metadata(annotations), spec));
             continue;
         }
-        add("v1", "Service", json!({}), service(ctx, listener, node));
+        objects.push(service(metadata(Labels::new()), spec));
         let Some(host) = id.map_or(listener.bootstrap_host.clone(), |id| listener.host_of(id))
         else {
             continue;
         };
         if listener.type_ == ListenerType::Ingress {
-            let mut ingress_annotations = json!({
-                "nginx.ingress.kubernetes.io/ssl-passthrough": "true",
-                "haproxy.org/ssl-passthrough": "true",
-            });
-            merge(&mut ingress_annotations, annotations);
-            add(
-                "networking.k8s.io/v1",
-                "Ingress",
-                ingress_annotations,
-                ingress(listener, &host, &name),
-            );
+            let mut passthrough = labels([
+                ("nginx.ingress.kubernetes.io/ssl-passthrough", "true"),
+                ("haproxy.org/ssl-passthrough", "true"),
+            ]);
+            passthrough.extend(annotations);
+            let spec = Some(ingress_spec(listener, &host, &name));
+            objects.push(manifest(&Ingress {
+                metadata: metadata(passthrough),
+                spec,
+                status: None,
+            }));
         } else {
-            let spec = json!({
-                "parentRefs": listener.parent_refs,
-                "hostnames": [host],
-                "rules": [{ "backendRefs": [{ "name": name, "port": listener.port }] }],
-            });
-            add("gateway.networking.k8s.io/v1", "TLSRoute", annotations, spec);
+            objects.push(manifest(&json!({
+                "apiVersion": "gateway.networking.k8s.io/v1",
+                "kind": "TLSRoute",
+                "metadata": metadata(annotations),
+                "spec": {
+                    "parentRefs": listener.parent_refs,
+                    "hostnames": [host],
+                    "rules": [{ "backendRefs": [{ "name": name, "port": listener.port }] }],
+                },
+            })));
         }
     }
     objects
 }
 
-fn service(ctx: &RenderContext<'_>, listener: &Listener, node: Option<&Node>) -> Value {
+fn service_spec(ctx: &RenderContext<'_>, listener: &Listener, node: Option<&Node>) -> ServiceSpec {
     let type_ = match listener.type_ {
         ListenerType::LoadBalancer => "LoadBalancer",
         ListenerType::NodePort => "NodePort",
         _ => "ClusterIP",
     };
-    let mut spec = json!({
-        "type": type_,
-        "selector": ctx.selector(),
+    let mut selector = ctx.selector();
+    selector.extend(node.map(|node| (POD_LABEL.to_owned(), node.pod(ctx.cluster_name()))));
+    let node_port = listener.node_port_of(node.map(|it| it.id));
+    ServiceSpec {
+        type_: Some(type_.to_owned()),
+        selector: Some(selector),
         // A broker that is not ready can still redirect its clients.
-        "publishNotReadyAddresses": node.is_some(),
-        "ports": [port(&listener.name, listener.port)],
-    });
-    if let Some(node) = node {
-        spec["selector"][POD_LABEL] = json!(node.pod(ctx.cluster_name()));
+        publish_not_ready_addresses: Some(node.is_some()),
+        ports: Some(vec![ServicePort { node_port, ..port(&listener.name, listener.port) }]),
+        external_traffic_policy: listener.external_traffic_policy.map(variant_name),
+        load_balancer_class: listener.load_balancer_class.clone(),
+        load_balancer_source_ranges: non_empty(listener.load_balancer_source_ranges.clone()),
+        ..Default::default()
     }
-    if let Some(node_port) = listener.node_port_of(node.map(|it| it.id)) {
-        spec["ports"][0]["nodePort"] = json!(node_port);
-    }
-    if let Some(policy) = listener.external_traffic_policy {
-        spec["externalTrafficPolicy"] = json!(policy);
-    }
-    if let Some(class) = &listener.load_balancer_class {
-        spec["loadBalancerClass"] = json!(class);
-    }
-    if !listener.load_balancer_source_ranges.is_empty() {
-        spec["loadBalancerSourceRanges"] = json!(listener.load_balancer_source_ranges);
-    }
-    spec
 }
 
-fn ingress(listener: &Listener, host: &str, service: &str) -> Value {
-    let backend = json!({ "service": { "name": service, "port": { "number": listener.port } } });
-    let paths = json!([{ "path": "/", "pathType": "Prefix", "backend": backend }]);
-    let mut spec = json!({
-        "tls": [{ "hosts": [host] }],
-        "rules": [{ "host": host, "http": { "paths": paths } }],
-    });
-    if let Some(class) = &listener.ingress_class_name {
-        spec["ingressClassName"] = json!(class);
+fn ingress_spec(listener: &Listener, host: &str, service: &str) -> IngressSpec {
+    let port = ServiceBackendPort { number: Some(listener.port), name: None };
+    let service = IngressServiceBackend { name: service.to_owned(), port: Some(port) };
+    let path = HTTPIngressPath {
+        path: Some("/".to_owned()),
+        path_type: "Prefix".to_owned(),
+        backend: IngressBackend { service: Some(service), resource: None },
+    };
+    let http = Some(HTTPIngressRuleValue { paths: vec![path] });
+    IngressSpec {
+        tls: Some(vec![IngressTLS { hosts: Some(vec![host.to_owned()]), secret_name: None }]),
+        rules: Some(vec![IngressRule { host: Some(host.to_owned()), http }]),
+        ingress_class_name: listener.ingress_class_name.clone(),
+        default_backend: None,
     }
-    spec
 }

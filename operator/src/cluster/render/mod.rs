@@ -6,9 +6,12 @@
 //! | `nodes.rs` | The list of nodes: ID, pod, roles and initial voters |
 //! | `settings.rs` | Each node's properties file |
 //! | `stateful_set.rs` | One StatefulSet per pool |
+//! | `broker_pod.rs` | The brokers' pod template |
 //! | `services.rs` | Services and the connection ConfigMap |
 //! | `policies.rs` | The PodDisruptionBudget and the NetworkPolicy |
 //! | `console.rs` | The web console's objects, all named `NAME-console` |
+//! | `manifest.rs`, `pod.rs` | What these share with the objects of a Connect |
+//! | `overrides.rs` | What the user's template adds to a pod |
 //!
 //! | Object | Name | Purpose |
 //! | --- | --- | --- |
@@ -27,17 +30,22 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crds::{Cluster, Quantity};
-use serde_json::{Value, json};
+use crds::{Cluster, Kind, Quantity};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::core::{DynamicObject, ObjectMeta};
+use serde_json::Value;
 
 use crate::security::BrokerTls;
 
+mod broker_pod;
 mod console;
 mod external;
 mod fnv;
+pub(crate) mod manifest;
 mod node_addresses;
 mod nodes;
 mod overrides;
+pub(crate) mod pod;
 mod policies;
 mod services;
 mod settings;
@@ -46,15 +54,13 @@ mod stateful_set;
 pub(crate) use console::CONSOLE_LABEL;
 pub(crate) use node_addresses::{ADDRESS_TYPES_ANNOTATION, address_annotation};
 pub use nodes::{Node, assign_voters, nodes, pod_name};
-pub(crate) use overrides::{
-    apply_to_container, apply_with_placement, claim_metadata, pod_metadata, template_conflict,
-};
-pub(crate) use policies::operator_peer;
+pub(crate) use overrides::{PodTemplate, claim_metadata, pod_metadata, template_conflict};
 pub use settings::{
     dynamic_config, fenced_broker, has_replication_defaults, storage_limit, supports_replication,
     translate_bucket_message,
 };
-pub(crate) use stateful_set::{container_security_context, security_context};
+
+use manifest::{Labels, annotate_hash, controller_reference, labels, manifest};
 
 #[cfg(test)]
 mod tests;
@@ -121,7 +127,8 @@ pub struct RenderInputs {
     /// The external host and port, by listener name and broker ID. The host is `None` if it is the
     /// address of the Kubernetes node, which only the pod knows.
     pub external_addresses: BTreeMap<(String, i32), (Option<String>, u16)>,
-    /// The volume claim templates of existing StatefulSets, by name. They are immutable.
+    /// The volume claim templates of existing StatefulSets, by name. They are immutable, so
+    /// they are sent back as they were read, with any field that `k8s-openapi` does not know.
     pub claim_templates: BTreeMap<String, Value>,
     /// The capacity of each existing volume, by pod name.
     pub capacities: BTreeMap<String, Quantity>,
@@ -162,39 +169,18 @@ pub fn render(cluster: &Cluster, inputs: &RenderInputs) -> Rendered {
     let is_complete = (pending_listeners.is_empty() || can_defer) && inputs.blocked.is_none();
     if is_complete {
         let ctx = RenderContext { cluster: &deployable, ..ctx };
-        let settings = settings::properties_files(&ctx);
-        objects.push(ctx.object(
-            "v1",
-            "ConfigMap",
-            &ctx.name("brokers"),
-            json!({ "data": settings }),
-        ));
+        objects.push(ctx.config_map("brokers", settings::properties_files(&ctx)));
         objects.extend(stateful_set::render(&ctx));
     }
     objects.iter_mut().for_each(annotate_hash);
     Rendered { objects, pending_listeners, is_complete }
 }
 
-/// Annotates an object with a hash of its content. The hash excludes `volumeClaimTemplates`, which
-/// are immutable except for fields that the API server adds.
-pub(crate) fn annotate_hash(object: &mut Value) {
-    let mut hashed = object.clone();
-    if let Some(spec) = hashed["spec"].as_object_mut() {
-        spec.remove("volumeClaimTemplates");
-    }
-    let mut hash = fnv::Fnv::default();
-    hash.write(hashed.to_string().as_bytes());
-    merge(
-        object,
-        json!({ "metadata": { "annotations": { RENDERED_ANNOTATION: hash.to_string() } } }),
-    );
-}
-
 /// The result of [`render`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rendered {
     /// The objects, each with `apiVersion`, `kind`, name, namespace, labels and owner reference.
-    pub objects: Vec<Value>,
+    pub objects: Vec<DynamicObject>,
     /// The names of listeners whose external addresses are not known yet.
     pub pending_listeners: Vec<String>,
     /// Whether the StatefulSets and the brokers' ConfigMap were rendered too.
@@ -227,54 +213,48 @@ impl RenderContext<'_> {
     }
 
     /// Returns the immutable selector labels of the Cluster's pods.
-    fn selector(&self) -> Value {
-        json!({ CLUSTER_LABEL: self.cluster_name(), "app.kubernetes.io/component": "broker" })
+    fn selector(&self) -> Labels {
+        labels([(CLUSTER_LABEL, self.cluster_name()), ("app.kubernetes.io/component", "broker")])
     }
 
     /// Returns the labels that all of the Cluster's objects carry.
-    fn labels(&self) -> Value {
-        json!({
-            "app.kubernetes.io/name": "klamm",
-            "app.kubernetes.io/instance": self.cluster_name(),
-            "app.kubernetes.io/component": "broker",
-            "app.kubernetes.io/managed-by": "klamm",
-            CLUSTER_LABEL: self.cluster_name(),
+    fn labels(&self) -> Labels {
+        labels([
+            ("app.kubernetes.io/name", "klamm"),
+            ("app.kubernetes.io/instance", self.cluster_name()),
+            ("app.kubernetes.io/component", "broker"),
+            ("app.kubernetes.io/managed-by", "klamm"),
+            (CLUSTER_LABEL, self.cluster_name()),
+        ])
+    }
+
+    /// Returns the metadata of an object that is garbage collected with the Cluster.
+    fn metadata(&self, name: &str) -> ObjectMeta {
+        ObjectMeta {
+            name: Some(name.to_owned()),
+            namespace: Some(self.namespace().to_owned()),
+            labels: Some(self.labels()),
+            owner_references: Some(vec![controller_reference(
+                Kind::Cluster,
+                &self.cluster.metadata,
+            )]),
+            ..Default::default()
+        }
+    }
+
+    fn config_map(&self, suffix: &str, data: BTreeMap<String, String>) -> DynamicObject {
+        manifest(&ConfigMap {
+            metadata: self.metadata(&self.name(suffix)),
+            data: Some(data),
+            ..Default::default()
         })
     }
 
-    /// Builds an object with an owner reference to the Cluster, so that it is garbage collected
-    /// with it.
-    fn object(&self, api_version: &str, kind: &str, name: &str, body: Value) -> Value {
-        let mut object = json!({
-            "apiVersion": api_version,
-            "kind": kind,
-            "metadata": {
-                "name": name,
-                "namespace": self.namespace(),
-                "labels": self.labels(),
-                "ownerReferences": [{
-                    "apiVersion": crds::API_VERSION,
-                    "kind": "Cluster",
-                    "name": self.cluster_name(),
-                    "uid": self.cluster.metadata.uid.as_deref().unwrap_or_default(),
-                    "controller": true,
-                    "blockOwnerDeletion": false,
-                }],
-            },
-        });
-        merge(&mut object, body);
-        object
+    fn image(&self) -> &str {
+        self.cluster.spec.image.as_ref().unwrap_or(&self.inputs.image)
     }
-}
 
-/// Merges `from` into `into`, recursing into JSON objects.
-pub(crate) fn merge(into: &mut Value, from: Value) {
-    match (into, from) {
-        (Value::Object(into), Value::Object(from)) => {
-            for (key, value) in from {
-                merge(into.entry(key).or_insert(Value::Null), value);
-            }
-        }
-        (into, from) => *into = from,
+    fn has_network_policy(&self) -> bool {
+        self.cluster.spec.network_policy.as_ref().is_none_or(|it| it.enabled != Some(false))
     }
 }

@@ -1,9 +1,15 @@
 //! How a pod learns the node addresses that `nodeAddressTypes` selects. Performs no I/O.
 
-use crds::cluster::Listener;
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
-use super::overrides::append;
+use crds::cluster::Listener;
+use crds::template::Template;
+use k8s_openapi::api::core::v1::{
+    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, Volume,
+};
+use serde_json::json;
+
+use super::pod::{field, read_only_mount};
 
 /// Pod annotation with the requested address types by listener, as JSON.
 pub(crate) const ADDRESS_TYPES_ANNOTATION: &str = "klamm.io/node-address-types";
@@ -23,29 +29,30 @@ pub(super) fn variable(listener: &Listener) -> String {
     }
 }
 
-/// Makes the broker of a pod template wait for its addresses. It changes nothing if no listener selects one.
-pub(super) fn add_to(pod: &mut Value, listeners: &[Listener]) {
+/// Makes a broker wait for its addresses. It changes nothing if no listener selects one. The volume and its mount are
+/// added to the user's template, because they follow the user's own, and another order would restart the brokers.
+pub(super) fn add_to(broker: &mut Container, template: &mut Template, listeners: &[Listener]) {
     let listeners: Vec<_> =
         listeners.iter().filter(|it| !it.node_address_types.is_empty()).collect();
     if listeners.is_empty() {
         return;
     }
-    let types: Value =
-        listeners.iter().map(|it| (&it.name, json!(it.node_address_types))).collect();
-    pod["metadata"]["annotations"][ADDRESS_TYPES_ANNOTATION] = json!(types.to_string());
+    let types: BTreeMap<_, _> =
+        listeners.iter().map(|it| (&it.name, &it.node_address_types)).collect();
+    template.annotations.insert(ADDRESS_TYPES_ANNOTATION.to_owned(), json!(types).to_string());
     let mut items = Vec::new();
-    let broker = &mut pod["spec"]["containers"][0];
     for listener in listeners {
-        let field = format!("metadata.annotations['{}']", address_annotation(&listener.name));
-        items.push(json!({ "path": listener.name, "fieldRef": { "fieldPath": field } }));
+        let path = format!("metadata.annotations['{}']", address_annotation(&listener.name));
+        items.push(DownwardAPIVolumeFile {
+            path: listener.name.clone(),
+            field_ref: Some(field(&path)),
+            ..Default::default()
+        });
         let source = format!("{}={MOUNT_PATH}/{}", variable(listener), listener.name);
-        append(broker, "args", &[json!("--env-from-file"), json!(source)]);
+        broker.args.get_or_insert_default().extend(["--env-from-file".to_owned(), source]);
     }
-    let mount = json!({ "name": VOLUME, "mountPath": MOUNT_PATH, "readOnly": true });
-    append(broker, "volumeMounts", &[mount]);
-    append(
-        &mut pod["spec"],
-        "volumes",
-        &[json!({ "name": VOLUME, "downwardAPI": { "items": items } })],
-    );
+    let downward_api = Some(DownwardAPIVolumeSource { items: Some(items), default_mode: None });
+    let volume = Volume { name: VOLUME.to_owned(), downward_api, ..Default::default() };
+    template.volumes.push(json!(volume));
+    template.volume_mounts.push(json!(read_only_mount(VOLUME, MOUNT_PATH)));
 }

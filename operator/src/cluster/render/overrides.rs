@@ -2,9 +2,12 @@
 
 use crds::ClusterSpec;
 use crds::template::Template;
+use k8s_openapi::api::core::v1::{LocalObjectReference, PodSpec, PodTemplateSpec};
+use kube::core::{DynamicObject, ObjectMeta};
 use serde_json::{Value, json};
 
-use super::{CLUSTER_LABEL, CONSOLE_LABEL, NODE_ADDRESS, merge};
+use super::manifest::{Labels, content_hash, non_empty, variant_name};
+use super::{CLUSTER_LABEL, CONSOLE_LABEL, NODE_ADDRESS, RENDERED_ANNOTATION, pod};
 
 const LOG_FILTER: &str = "KLAMM_LOG";
 /// The annotations that a claim gets, with an option that each includes unless the user sets it. A claim has no owner, so
@@ -15,77 +18,119 @@ const ARGO_CD_OPTIONS: [(&str, &str); 3] = [
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
 ];
 
-/// Applies the template to a pod spec. Omitted fields leave the spec byte for byte unchanged, so
-/// they cause no broker restart.
-pub(super) fn apply(pod: &mut Value, template: &Template) {
-    append(pod, "volumes", &template.volumes);
-    append(pod, "containers", &template.sidecars);
-    append(pod, "initContainers", &template.init_containers);
-    if let Some(account) = &template.service_account_name {
-        pod["serviceAccountName"] = json!(account);
+/// A pod template with the user's overrides. Those in free form can have any field, so it is JSON.
+pub(crate) struct PodTemplate(Value);
+
+impl PodTemplate {
+    /// Applies `template` to a generated pod, whose first container is the main one. Omitted fields
+    /// leave the pod byte for byte unchanged, so they cause no restart.
+    pub(crate) fn new(metadata: ObjectMeta, mut spec: PodSpec, template: &Template) -> Self {
+        apply_typed_fields(&mut spec, template);
+        let mut pod = json!(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) });
+        apply_free_form_fields(&mut pod["spec"], template);
+        Self(pod)
     }
+
+    /// Annotates the template with a hash of its content.
+    pub(crate) fn annotate_hash(&mut self) {
+        self.0["metadata"]["annotations"][RENDERED_ANNOTATION] =
+            content_hash(self.0.clone()).into();
+    }
+
+    /// Returns the hash that [`Self::annotate_hash`] added.
+    pub(crate) fn hash(&self) -> Option<&str> {
+        self.0["metadata"]["annotations"][RENDERED_ANNOTATION].as_str()
+    }
+
+    /// Makes this the template of a StatefulSet or Deployment.
+    pub(crate) fn into_workload(self, mut workload: DynamicObject) -> DynamicObject {
+        workload.data["spec"]["template"] = self.0;
+        workload
+    }
+}
+
+pub(super) fn pull_secrets(names: &[String]) -> Option<Vec<LocalObjectReference>> {
+    non_empty(names.iter().map(|name| LocalObjectReference { name: name.clone() }).collect())
+}
+
+fn apply_typed_fields(spec: &mut PodSpec, template: &Template) {
+    spec.node_selector = non_empty(template.node_selector.clone());
+    spec.priority_class_name.clone_from(&template.priority_class_name);
+    spec.image_pull_secrets =
+        pull_secrets(&template.image_pull_secrets).or(spec.image_pull_secrets.take());
+    spec.service_account_name =
+        template.service_account_name.clone().or(spec.service_account_name.take());
     // The API server copies the name to this deprecated field. Unless the operator owns both, a removed name comes back.
-    if let Some(account) = pod.get("serviceAccountName").cloned() {
-        pod["serviceAccount"] = account;
+    spec.service_account.clone_from(&spec.service_account_name);
+    if let Some(level) = &template.log_level {
+        spec.containers[0].env.get_or_insert_default().push(pod::variable(LOG_FILTER, level));
+    }
+    for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
+        container.image_pull_policy = template.image_pull_policy.map(variant_name);
+    }
+}
+
+fn apply_free_form_fields(spec: &mut Value, template: &Template) {
+    if let Some(affinity) = &template.affinity {
+        spec["affinity"] = affinity.clone();
+    }
+    if !template.topology_spread_constraints.is_empty() {
+        spec["topologySpreadConstraints"] = json!(template.topology_spread_constraints);
     }
     if let Some(context) = &template.security_context {
-        merge(&mut pod["securityContext"], context.clone());
+        merge(&mut spec["securityContext"], context);
     }
-    let broker = &mut pod["containers"][0];
-    if let Some(level) = &template.log_level {
-        append(broker, "env", &[json!({ "name": LOG_FILTER, "value": level })]);
-    }
-    append(broker, "env", &template.env);
-    append(broker, "envFrom", &template.env_from);
-    append(broker, "volumeMounts", &template.volume_mounts);
-    apply_to_container(broker, template);
-}
-
-/// Applies what holds for every container that Klamm adds to a pod.
-pub(crate) fn apply_to_container(container: &mut Value, template: &Template) {
-    if let Some(policy) = template.image_pull_policy {
-        container["imagePullPolicy"] = json!(policy);
-    }
+    // Before the user's own containers are added.
     if let Some(context) = &template.container_security_context {
-        merge(&mut container["securityContext"], context.clone());
-    }
-}
-
-/// Like [`apply`], for the console and Connect workers, together with the fields that place a pod.
-pub(crate) fn apply_with_placement(pod: &mut Value, template: &Template) {
-    let declared = json!(template);
-    for key in [
-        "affinity",
-        "nodeSelector",
-        "tolerations",
-        "topologySpreadConstraints",
-        "priorityClassName",
-    ] {
-        if let Some(value) = declared.get(key) {
-            pod[key] = value.clone();
+        for list in ["containers", "initContainers"] {
+            for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+            {
+                merge(&mut container["securityContext"], context);
+            }
         }
     }
-    if !template.image_pull_secrets.is_empty() {
-        pod["imagePullSecrets"] =
-            template.image_pull_secrets.iter().map(|name| json!({ "name": name })).collect();
-    }
-    apply(pod, template);
+    append(spec, "tolerations", &template.tolerations);
+    append(spec, "volumes", &template.volumes);
+    append(spec, "containers", &template.sidecars);
+    append(spec, "initContainers", &template.init_containers);
+    let main = &mut spec["containers"][0];
+    append(main, "env", &template.env);
+    append(main, "envFrom", &template.env_from);
+    append(main, "volumeMounts", &template.volume_mounts);
 }
 
-/// The user's labels and annotations for a pod that is not a broker, without the labels that would let it pass for
-/// another of Klamm's pods with Services and NetworkPolicies.
-pub(crate) fn pod_metadata(template: &Template) -> Value {
-    let mut labels = template.labels.clone();
-    for reserved in [CLUSTER_LABEL, CONSOLE_LABEL, crds::connect::CONNECT_LABEL] {
-        labels.remove(reserved);
-    }
-    json!({ "labels": labels, "annotations": template.annotations })
-}
-
-pub(super) fn append(object: &mut Value, key: &str, items: &[Value]) {
+fn append(object: &mut Value, key: &str, items: &[Value]) {
     if !items.is_empty() {
         object[key] = object[key].as_array().into_iter().flatten().chain(items).cloned().collect();
     }
+}
+
+/// Merges `from` into `into`, recursing into JSON objects.
+fn merge(into: &mut Value, from: &Value) {
+    match (into, from) {
+        (Value::Object(into), Value::Object(from)) => {
+            for (key, value) in from {
+                merge(into.entry(key).or_insert(Value::Null), value);
+            }
+        }
+        (into, from) => *into = from.clone(),
+    }
+}
+
+/// Returns the metadata of a pod that is not a broker: the user's, and Klamm's own, which take precedence. It lacks the
+/// user's labels that would let it pass for another of Klamm's pods with Services and NetworkPolicies.
+pub(crate) fn pod_metadata(
+    template: &Template,
+    own_labels: Labels,
+    own_annotations: Labels,
+) -> ObjectMeta {
+    let (mut labels, mut annotations) = (template.labels.clone(), template.annotations.clone());
+    for reserved in [CLUSTER_LABEL, CONSOLE_LABEL, crds::connect::CONNECT_LABEL] {
+        labels.remove(reserved);
+    }
+    labels.extend(own_labels);
+    annotations.extend(own_annotations);
+    ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..Default::default() }
 }
 
 /// Returns the reason why a template cannot be combined with the generated pod, if any.
@@ -122,28 +167,23 @@ pub(crate) fn template_conflict(spec: &ClusterSpec) -> Option<String> {
 }
 
 /// The labels and annotations for volume claims, without the labels by which the operator finds them.
-pub(crate) fn claim_metadata(spec: &ClusterSpec) -> Value {
+pub(crate) fn claim_metadata(spec: &ClusterSpec) -> ObjectMeta {
     let is_reserved = |key: &str| {
         let standard = key.strip_prefix("app.kubernetes.io/");
         key.starts_with("klamm.io/")
             || matches!(standard, Some("name" | "instance" | "component" | "managed-by"))
     };
-    let mut metadata = json!({});
-    for (key, value) in spec.storage.labels.iter().filter(|(key, _)| !is_reserved(key)) {
-        metadata["labels"][key] = json!(value);
-    }
-    for (key, value) in &spec.storage.annotations {
-        metadata["annotations"][key] = json!(value);
-    }
+    let (mut labels, mut annotations) =
+        (spec.storage.labels.clone(), spec.storage.annotations.clone());
+    labels.retain(|key, _| !is_reserved(key));
     for (key, option) in ARGO_CD_OPTIONS {
         let (name, _) = option.split_once('=').unwrap_or((option, ""));
-        let value = &mut metadata["annotations"][key];
-        let mut options: Vec<&str> =
-            value.as_str().unwrap_or_default().split_terminator(',').collect();
+        let value = annotations.entry(key.to_owned()).or_default();
+        let mut options: Vec<&str> = value.split_terminator(',').collect();
         if !options.iter().any(|it| it.trim().split('=').next() == Some(name)) {
             options.push(option);
-            *value = json!(options.join(","));
+            *value = options.join(",");
         }
     }
-    metadata
+    ObjectMeta { labels: non_empty(labels), annotations: Some(annotations), ..Default::default() }
 }

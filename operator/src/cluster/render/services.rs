@@ -4,38 +4,32 @@ use std::collections::BTreeMap;
 
 use crds::cluster::{Listener, ListenerType};
 use crds::registry::REGISTRY_PORT;
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::core::{DynamicObject, ObjectMeta};
 
+use super::manifest::{labels, manifest};
 use super::settings::listeners;
 use super::{HTTP_PORT, INTERNAL_PORT, RenderContext};
 
-pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<Value> {
+pub(super) fn render(ctx: &RenderContext<'_>) -> Vec<DynamicObject> {
     let listeners = listeners(ctx);
-    let in_cluster: Vec<&Listener> = listeners.iter().collect();
-    let mut ports: Vec<_> = in_cluster.iter().map(|it| port(&it.name, it.port)).collect();
+    let mut ports: Vec<_> = listeners.iter().map(|it| port(&it.name, it.port)).collect();
     ports.extend(
         ctx.cluster.spec.registry_listener().map(|_| port("schema-registry", REGISTRY_PORT)),
     );
-    let mut objects = vec![headless(ctx, &in_cluster)];
-    objects.push(ctx.object(
-        "v1",
-        "Service",
-        &ctx.name("bootstrap"),
-        json!({ "spec": {
-            "type": "ClusterIP",
-            "selector": ctx.selector(),
-            "ports": ports,
-        }}),
-    ));
+    let bootstrap = ServiceSpec {
+        type_: Some("ClusterIP".to_owned()),
+        selector: Some(ctx.selector()),
+        ports: Some(ports),
+        ..Default::default()
+    };
+    let mut objects =
+        vec![headless(ctx, &listeners), service(ctx.metadata(&ctx.name("bootstrap")), bootstrap)];
     for listener in listeners.iter().filter(|it| it.type_ != ListenerType::Internal) {
         objects.extend(super::external::render(ctx, listener));
     }
-    objects.push(ctx.object(
-        "v1",
-        "ConfigMap",
-        &ctx.name("connection"),
-        json!({ "data": connection_data(ctx, &listeners) }),
-    ));
+    objects.push(ctx.config_map("connection", connection_data(ctx, &listeners)));
     objects
 }
 
@@ -93,29 +87,36 @@ fn connection_data(ctx: &RenderContext<'_>, listeners: &[Listener]) -> BTreeMap<
 /// Renders the headless Service, which gives each pod a DNS name even before it is ready, because
 /// brokers form the quorum by these names. Its annotations let Prometheus discover brokers without
 /// the Prometheus Operator. Adding them to the pods instead would restart existing brokers.
-fn headless(ctx: &RenderContext<'_>, listeners: &[&Listener]) -> Value {
+fn headless(ctx: &RenderContext<'_>, listeners: &[Listener]) -> DynamicObject {
     let mut ports =
         vec![port("internal", i32::from(INTERNAL_PORT)), port("http", i32::from(HTTP_PORT))];
     ports.extend(listeners.iter().map(|it| port(&it.name, it.port)));
-    ctx.object(
-        "v1",
-        "Service",
-        &ctx.name("brokers"),
-        json!({
-            "metadata": { "annotations": {
-                "prometheus.io/scrape": "true",
-                "prometheus.io/port": HTTP_PORT.to_string(),
-            }},
-            "spec": {
-                "clusterIP": "None",
-                "publishNotReadyAddresses": true,
-                "selector": ctx.selector(),
-                "ports": ports,
-            },
-        }),
+    let annotations =
+        labels([("prometheus.io/scrape", "true"), ("prometheus.io/port", &HTTP_PORT.to_string())]);
+    let spec = ServiceSpec {
+        cluster_ip: Some("None".to_owned()),
+        publish_not_ready_addresses: Some(true),
+        selector: Some(ctx.selector()),
+        ports: Some(ports),
+        ..Default::default()
+    };
+    service(
+        ObjectMeta { annotations: Some(annotations), ..ctx.metadata(&ctx.name("brokers")) },
+        spec,
     )
 }
 
-pub(super) fn port(name: &str, port: i32) -> Value {
-    json!({ "name": name, "port": port, "targetPort": name, "protocol": "TCP", "appProtocol": "tcp" })
+pub(super) fn service(metadata: ObjectMeta, spec: ServiceSpec) -> DynamicObject {
+    manifest(&Service { metadata, spec: Some(spec), status: None })
+}
+
+pub(super) fn port(name: &str, port: i32) -> ServicePort {
+    ServicePort {
+        name: Some(name.to_owned()),
+        port,
+        target_port: Some(IntOrString::String(name.to_owned())),
+        protocol: Some("TCP".to_owned()),
+        app_protocol: Some("tcp".to_owned()),
+        node_port: None,
+    }
 }

@@ -9,7 +9,8 @@ use crds::cluster::{Listener, ListenerType, PoolRoles};
 use crds::registry::REGISTRY_PORT;
 use crds::{Cluster, Quantity};
 use error_report::ErrorReport;
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
+use serde::Deserialize as _;
 
 use super::fnv::Fnv;
 use super::{
@@ -119,14 +120,12 @@ pub fn supports_replication(nodes: &[Node]) -> bool {
 
 /// Whether this ConfigMap was rendered with the replication defaults. A user's own
 /// `min.insync.replicas` is dynamic, so it never appears in the files.
-pub fn has_replication_defaults(files: &Value) -> bool {
-    let mut files = files["data"].as_object().into_iter().flatten();
-    let has_min_isr = |file: &str| file.contains("\nmin.insync.replicas=");
-    files.any(|(_, file)| file.as_str().is_some_and(has_min_isr))
+pub fn has_replication_defaults(files: &ConfigMap) -> bool {
+    files.data.iter().flatten().any(|(_, file)| file.contains("\nmin.insync.replicas="))
 }
 
 /// Returns the properties files, keyed by `POD.properties`.
-pub(super) fn properties_files(ctx: &RenderContext<'_>) -> Value {
+pub(super) fn properties_files(ctx: &RenderContext<'_>) -> BTreeMap<String, String> {
     let file = |node: &Node| {
         let mut text = "# Made by Klamm from the Cluster; changes are undone.\n".to_owned();
         for (key, value) in node_settings(ctx, node) {
@@ -134,9 +133,9 @@ pub(super) fn properties_files(ctx: &RenderContext<'_>) -> Value {
             // Writing to a `String` cannot fail.
             let _ = writeln!(text, "{key}={value}");
         }
-        (format!("{}.properties", node.pod(ctx.cluster_name())), json!(text))
+        (format!("{}.properties", node.pod(ctx.cluster_name())), text)
     };
-    Value::Object(ctx.nodes.iter().map(file).collect())
+    ctx.nodes.iter().map(file).collect()
 }
 
 /// Hashes the settings whose change requires a restart: those common to all nodes, except the ones
@@ -256,7 +255,8 @@ fn capacity(ctx: &RenderContext<'_>, node: &Node) -> Quantity {
     let name = ctx.cluster_name();
     let requested = || {
         let claims = ctx.inputs.claim_templates.get(&node.stateful_set(name))?;
-        Some(Quantity(claims[0]["spec"]["resources"]["requests"]["storage"].as_str()?.to_owned()))
+        let claim = PersistentVolumeClaim::deserialize(claims.get(0)?).ok()?;
+        Some(Quantity(claim.spec?.resources?.requests?.remove("storage")?.0))
     };
     // A value that is not a valid quantity must not remove the storage limit.
     let is_valid = |it: &Quantity| it.bytes().is_ok();

@@ -31,13 +31,17 @@ fn three_brokers() -> Cluster {
     cluster(&json!({ "replicas": 3, "storage": { "size": "10Gi" } }))
 }
 
+fn render_json(cluster: &Cluster, inputs: &RenderInputs) -> Vec<Value> {
+    render(cluster, inputs).objects.iter().map(|it| json!(it)).collect()
+}
+
 fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
     let is_match = |it: &&Value| it["kind"] == kind && it["metadata"]["name"] == name;
     objects.iter().find(is_match).unwrap_or_else(|| panic!("no {kind} {name}"))
 }
 
 fn config_hash(cluster: &Cluster, inputs: &RenderInputs) -> String {
-    let objects = render(cluster, inputs).objects;
+    let objects = render_json(cluster, inputs);
     let set = find(&objects, "StatefulSet", "demo");
     let annotations = &set["spec"]["template"]["metadata"]["annotations"];
     annotations[SETTINGS_ANNOTATION].as_str().expect("the hash is set").to_owned()
@@ -46,7 +50,7 @@ fn config_hash(cluster: &Cluster, inputs: &RenderInputs) -> String {
 /// A snapshot of all objects of a minimal Cluster. `KLAMM_UPDATE=1` regenerates it.
 #[test]
 fn minimal_cluster_matches_the_snapshot() {
-    let objects = render(&three_brokers(), &default_inputs()).objects;
+    let objects = render_json(&three_brokers(), &default_inputs());
     let text: Vec<String> = objects
         .iter()
         .map(|it| serde_json::to_string_pretty(it).expect("the object serializes"))
@@ -59,7 +63,7 @@ fn minimal_cluster_matches_the_snapshot() {
 /// same Cluster. It is never regenerated.
 #[test]
 fn pod_template_is_identical_to_the_previous_version() {
-    let objects = render(&three_brokers(), &default_inputs()).objects;
+    let objects = render_json(&three_brokers(), &default_inputs());
     let pod = &find(&objects, "StatefulSet", "demo")["spec"]["template"];
     let text = serde_json::to_string_pretty(pod).expect("the object serializes") + "\n";
     assert_eq!(text, include_str!("snapshots/previous-pod.json"));
@@ -75,7 +79,7 @@ fn rendering_is_deterministic() {
 
 #[test]
 fn each_node_has_a_valid_properties_file() {
-    let objects = render(&three_brokers(), &default_inputs()).objects;
+    let objects = render_json(&three_brokers(), &default_inputs());
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     for (id, name) in ["demo-0", "demo-1", "demo-2"].iter().enumerate() {
         let text = files[format!("{name}.properties")].as_str().expect("the file exists");
@@ -129,7 +133,7 @@ fn per_broker_dynamic_settings_are_in_the_properties_files() {
     // The value must be in canonical form, or every reconcile would set it again.
     let dynamic: Vec<(String, String)> = super::dynamic_config(&declared).into_iter().collect();
     assert_eq!(dynamic, [("log.cleanup.policy".to_owned(), "compact,delete".to_owned())]);
-    let objects = render(&declared, &default_inputs()).objects;
+    let objects = render_json(&declared, &default_inputs());
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     let file = files["demo-0.properties"].as_str().expect("the file exists");
     assert!(file.contains("\nfollower.replication.throttled.rate=1000000\n"), "{file}");
@@ -140,7 +144,7 @@ fn per_broker_dynamic_settings_are_in_the_properties_files() {
 fn brokers_of_a_formed_cluster_always_join() {
     let formed = RenderInputs { is_formed: true, ..default_inputs() };
     let text = |inputs: &RenderInputs| {
-        let objects = render(&three_brokers(), inputs).objects;
+        let objects = render_json(&three_brokers(), inputs);
         find(&objects, "ConfigMap", "demo-brokers")["data"]["demo-0.properties"].to_string()
     };
     assert!(text(&default_inputs()).contains("klamm.formation=initial"));
@@ -154,7 +158,7 @@ fn existing_claim_templates_are_preserved() {
         claim_templates: [("demo".to_owned(), claims.clone())].into(),
         ..default_inputs()
     };
-    let objects = render(&three_brokers(), &old).objects;
+    let objects = render_json(&three_brokers(), &old);
     assert_eq!(find(&objects, "StatefulSet", "demo")["spec"]["volumeClaimTemplates"], claims);
 }
 
@@ -187,7 +191,7 @@ fn pools_have_separate_ids_and_controllers_are_preferred_as_voters() {
 fn ordinals_can_start_above_zero() {
     let mut shifted = three_brokers();
     shifted.spec.ordinals = serde_json::from_value(json!({ "start": 2 })).ok();
-    let objects = render(&shifted, &default_inputs()).objects;
+    let objects = render_json(&shifted, &default_inputs());
     let set = &find(&objects, "StatefulSet", "demo")["spec"];
     assert_eq!((&set["ordinals"]["start"], &set["replicas"]), (&json!(2), &json!(3)));
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
@@ -205,7 +209,7 @@ fn ordinals_can_start_above_zero() {
 #[test]
 fn openshift_assigns_user_and_group_ids() {
     let context = |inputs: &RenderInputs| {
-        let objects = render(&three_brokers(), inputs).objects;
+        let objects = render_json(&three_brokers(), inputs);
         let set = find(&objects, "StatefulSet", "demo");
         set["spec"]["template"]["spec"]["securityContext"].clone()
     };
@@ -222,7 +226,7 @@ fn openshift_assigns_user_and_group_ids() {
 fn only_the_fenced_broker_gets_the_fenced_setting() {
     let mut fenced = three_brokers();
     fenced.metadata.annotations = Some([(FENCE_ANNOTATION.to_owned(), "1".to_owned())].into());
-    let objects = render(&fenced, &default_inputs()).objects;
+    let objects = render_json(&fenced, &default_inputs());
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     let is_fenced = |id: i32| {
         let file = files[format!("demo-{id}.properties")].as_str().expect("the file exists");
@@ -257,8 +261,9 @@ fn stateful_set_waits_for_external_addresses() {
     assert_eq!(external.spec.listeners[1].type_, ListenerType::NodePort);
     let rendered = render(&external, &default_inputs());
     assert_eq!(rendered.pending_listeners, ["far"]);
-    assert!(rendered.objects.iter().all(|it| it["kind"] != "StatefulSet"));
-    find(&rendered.objects, "Service", "demo-far-2");
+    let objects = render_json(&external, &default_inputs());
+    assert!(objects.iter().all(|it| it["kind"] != "StatefulSet"));
+    find(&objects, "Service", "demo-far-2");
 
     for (host, advertised_host) in [(Some("10.0.0.1"), "10.0.0.1"), (None, "[${env:NODE_ADDRESS}]")]
     {
@@ -267,7 +272,8 @@ fn stateful_set_waits_for_external_addresses() {
             RenderInputs { external_addresses: (0..3).map(address).collect(), ..default_inputs() };
         let rendered = render(&external, &resolved);
         assert_eq!(rendered.pending_listeners, [""; 0]);
-        let files = &find(&rendered.objects, "ConfigMap", "demo-brokers")["data"];
+        let objects = render_json(&external, &resolved);
+        let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
         let file = files["demo-1.properties"].as_str().expect("the file exists");
         assert!(file.contains(&format!("FAR://{advertised_host}:30000")), "{file}");
         // The pod substitutes its node's address.
@@ -288,7 +294,7 @@ fn stateful_set_waits_for_external_addresses() {
 fn rack_sets_the_broker_rack_and_a_topology_spread() {
     let mut with_rack = three_brokers();
     with_rack.spec.rack = serde_json::from_value(json!({})).ok();
-    let objects = render(&with_rack, &default_inputs()).objects;
+    let objects = render_json(&with_rack, &default_inputs());
     let pod = &find(&objects, "StatefulSet", "demo")["spec"]["template"]["spec"];
     let spread = &pod["topologySpreadConstraints"][0];
     assert_eq!(spread["topologyKey"], "topology.kubernetes.io/zone");
@@ -305,7 +311,7 @@ fn rack_sets_the_broker_rack_and_a_topology_spread() {
 fn services_are_rendered_while_pods_are_blocked() {
     let blocked =
         RenderInputs { blocked: Some("volumes are being removed".to_owned()), ..default_inputs() };
-    let objects = render(&three_brokers(), &blocked).objects;
+    let objects = render_json(&three_brokers(), &blocked);
     assert!(objects.iter().all(|it| it["kind"] != "StatefulSet"));
     find(&objects, "Service", "demo-bootstrap");
 }
@@ -314,7 +320,7 @@ fn services_are_rendered_while_pods_are_blocked() {
 #[test]
 fn rendered_hash_changes_with_the_desired_object() {
     let rendered_hash = |cluster: &Cluster, inputs: &RenderInputs| {
-        let objects = render(cluster, inputs).objects;
+        let objects = render_json(cluster, inputs);
         let set = find(&objects, "StatefulSet", "demo");
         set["metadata"]["annotations"][RENDERED_ANNOTATION]
             .as_str()
@@ -346,7 +352,7 @@ fn storage_limit_follows_each_brokers_volume() {
         capacities,
         ..default_inputs()
     };
-    let objects = render(&larger, &inputs).objects;
+    let objects = render_json(&larger, &inputs);
     let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
     for (pod, gibibytes) in [("demo-0", 10_i64), ("demo-1", 20)] {
         let limit = (gibibytes << 30) - (gibibytes << 30) / 20;
@@ -366,7 +372,7 @@ fn the_registry_port_follows_its_listener() {
     let before = config_hash(&cluster(&spec), &default_inputs());
     spec["schemaRegistry"] = json!({ "listener": "apps" });
     assert_ne!(config_hash(&cluster(&spec), &default_inputs()), before);
-    let objects = render(&cluster(&spec), &default_inputs()).objects;
+    let objects = render_json(&cluster(&spec), &default_inputs());
     let has = |kind, name, part: Value| {
         find(&objects, kind, name).to_string().contains(&part.to_string())
     };
@@ -394,7 +400,7 @@ fn the_console_gets_no_keys_and_only_the_peers_of_its_listener() {
     let without = config_hash(&cluster(&spec), &default_inputs());
     spec["console"] = json!({});
     assert_eq!(config_hash(&cluster(&spec), &default_inputs()), without, "brokers restart");
-    let objects = render(&cluster(&spec), &default_inputs()).objects;
+    let objects = render_json(&cluster(&spec), &default_inputs());
     let pod = &find(&objects, "Deployment", "demo-console")["spec"]["template"];
     let items = json!([{ "key": "cluster-ca.crt", "path": "tls-ca" }]);
     assert_eq!(

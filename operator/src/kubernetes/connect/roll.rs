@@ -4,67 +4,56 @@
 
 use std::rc::Rc;
 
-use serde_json::Value;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 
 use crate::cluster::render::RENDERED_ANNOTATION;
-use crate::kubernetes::cache::is_ready;
 use crate::kubernetes::diagnosis::pod;
+use crate::kubernetes::objects::{Object as _, PodExt as _, StatefulSetExt as _};
 
 /// A new worker that takes longer to become ready counts as failed.
 const START_TIMEOUT_MS: i64 = 120_000;
 
-pub(super) fn has_same_hash(one: &Value, other: &Value) -> bool {
-    one["metadata"]["annotations"][RENDERED_ANNOTATION]
-        == other["metadata"]["annotations"][RENDERED_ANNOTATION]
-}
-
-fn reached(set: &Value) -> i32 {
-    let partition = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64();
-    partition.and_then(|ordinal| i32::try_from(ordinal).ok()).unwrap_or(0)
+fn reached(set: &StatefulSet) -> i32 {
+    let strategy = set.spec.as_ref().and_then(|it| it.update_strategy.as_ref());
+    strategy.and_then(|it| it.rolling_update.as_ref()?.partition).unwrap_or(0)
 }
 
 /// Whether a scale-down has removed the pod at which a roll had halted.
-pub(super) fn is_held(set: &Value) -> bool {
-    set["spec"]["replicas"]
-        .as_i64()
-        .is_some_and(|replicas| replicas > 0 && i64::from(reached(set)) >= replicas)
+pub(super) fn is_held(set: &StatefulSet) -> bool {
+    set.replicas() > 0 && reached(set) >= set.replicas()
 }
 
-/// Returns the lowest ordinal that may run `template`: all pods above it have become ready with it.
+fn has_failed(worker: &Pod, now_ms: i64) -> bool {
+    let is_overdue = worker.age_ms(now_ms).is_some_and(|age_ms| age_ms > START_TIMEOUT_MS);
+    let has_crashed = worker.container_statuses().first().is_some_and(|it| it.restart_count > 0);
+    !worker.is_ready()
+        && (has_crashed || is_overdue || pod::failure(worker, &pod::WORKER, now_ms).is_some())
+}
+
+/// Returns the lowest ordinal that may run the template with this hash: all pods above it have become ready with it.
 pub(super) fn partition(
-    template: &Value,
+    hash: &str,
     replicas: i32,
-    set: Option<&Value>,
-    pods: &[Rc<Value>],
+    set: Option<&StatefulSet>,
+    pods: &[Rc<Pod>],
     now_ms: i64,
 ) -> i32 {
-    let Some(set) = set.filter(|set| set["spec"]["replicas"] != 0) else { return 0 };
+    let Some(set) = set.filter(|set| set.replicas() != 0) else { return 0 };
+    let new_pods = || pods.iter().filter(|pod| pod.rendered_hash() == Some(hash));
     let mut partition = (replicas - 1).max(0);
-    if has_same_hash(template, &set["spec"]["template"]) {
-        let has_failed = |worker: &Rc<Value>| {
-            let created_ms = worker["metadata"]["creationTimestamp"]
-                .as_str()
-                .and_then(crate::now::parse_rfc3339);
-            let is_overdue = created_ms.is_some_and(|ms| now_ms - ms > START_TIMEOUT_MS);
-            let has_crashed =
-                worker["status"]["containerStatuses"][0]["restartCount"].as_i64() > Some(0);
-            has_same_hash(worker, template)
-                && !is_ready(worker)
-                && (has_crashed
-                    || is_overdue
-                    || pod::failure(worker, &pod::WORKER, now_ms).is_some())
-        };
-        if replicas > 0 && reached(set) >= replicas && (is_held(set) || pods.iter().any(has_failed))
+    if set.template_annotation(RENDERED_ANNOTATION) == Some(hash) {
+        if replicas > 0
+            && reached(set) >= replicas
+            && (is_held(set) || new_pods().any(|pod| has_failed(pod, now_ms)))
         {
             return replicas;
         }
         partition = partition.min(reached(set));
     }
     let is_updated = |ordinal: i32| {
-        let name = format!("{}-{ordinal}", set["metadata"]["name"].as_str().unwrap_or_default());
-        pods.iter().any(|pod| {
-            pod["metadata"]["name"] == name && has_same_hash(pod, template) && is_ready(pod)
-        })
+        let name = format!("{}-{ordinal}", set.name());
+        new_pods().any(|pod| pod.name() == name && pod.is_ready())
     };
     while partition > 0 && is_updated(partition) {
         partition -= 1;
@@ -74,9 +63,17 @@ pub(super) fn partition(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+
+    /// Calls [`super::partition`] with objects in JSON.
+    fn partition(template: &Value, replicas: i32, set: &Value, pods: &[Value]) -> i32 {
+        let hash = template["metadata"]["annotations"][RENDERED_ANNOTATION].as_str().unwrap();
+        let set = serde_json::from_value(set.clone()).unwrap();
+        let pods = pods.iter().map(|pod| Rc::new(serde_json::from_value(pod.clone()).unwrap()));
+        super::partition(hash, replicas, Some(&set), &Vec::from_iter(pods), 0)
+    }
 
     fn pod(ordinal: usize, hash: &str, ready: &str) -> Value {
         json!({
@@ -94,10 +91,10 @@ mod tests {
         };
         let mut crashed = template.clone();
         crashed["status"]["containerStatuses"] = json!([{ "restartCount": 1 }]);
-        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(template.clone())], 0), 0);
-        assert_eq!(partition(&template, 1, Some(&set(2)), &[Rc::new(crashed)], 0), 1);
-        assert_eq!(partition(&template, 1, Some(&set(1)), &[], 0), 1);
-        assert_eq!(partition(&pod(0, "corrected", ""), 1, Some(&set(1)), &[], 0), 0);
+        assert_eq!(partition(&template, 1, &set(2), std::slice::from_ref(&template)), 0);
+        assert_eq!(partition(&template, 1, &set(2), &[crashed]), 1);
+        assert_eq!(partition(&template, 1, &set(1), &[]), 1);
+        assert_eq!(partition(&pod(0, "corrected", ""), 1, &set(1), &[]), 0);
     }
 
     #[test]
@@ -114,15 +111,9 @@ mod tests {
             let strategy = json!({ "rollingUpdate": { "partition": reached } });
             let spec = json!({ "replicas": 3, "template": pod(0, applied, ""), "updateStrategy": strategy });
             let set = json!({ "metadata": { "name": "etl" }, "spec": spec });
-            let live: Vec<_> = (0..)
-                .zip(pods)
-                .map(|(ordinal, (hash, ready))| Rc::new(pod(ordinal, hash, ready)))
-                .collect();
-            assert_eq!(
-                partition(&pod(0, "new", ""), 3, Some(&set), &live, 0),
-                expected,
-                "{pods:?}"
-            );
+            let live: Vec<_> =
+                (0..).zip(pods).map(|(ordinal, (hash, ready))| pod(ordinal, hash, ready)).collect();
+            assert_eq!(partition(&pod(0, "new", ""), 3, &set, &live), expected, "{pods:?}");
         }
     }
 }

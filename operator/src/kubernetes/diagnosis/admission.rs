@@ -1,12 +1,16 @@
 //! Checks with a dry run that Kubernetes would admit a pod's replacement, before the running pod is deleted.
 
 use crds::Cluster;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaimVolumeSource, Pod, Volume};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Api, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
 use crate::kubernetes::cache::WatchedKind;
+use crate::kubernetes::objects::{Object as _, StatefulSetExt as _, claim_name};
 use crate::kubernetes::subset::milli_value;
-use crate::kubernetes::{Kubernetes, PlatformError, RunningNode, node_addresses, pod_ref, watch};
+use crate::kubernetes::{Kubernetes, PlatformError, RunningNode, node_addresses, watch};
 
 impl Kubernetes {
     /// Returns the reason why the replacement of a node's pod would be rejected, if any.
@@ -16,15 +20,15 @@ impl Kubernetes {
         node: &RunningNode,
     ) -> Result<Option<String>, PlatformError> {
         let sets = self.cache.borrow().stateful_sets(cluster);
-        let set = sets.iter().find(|it| it["metadata"]["name"] == node.stateful_set());
-        let running = self.cache.borrow().object(&pod_ref(cluster, node));
-        let Some((set, running)) = set.zip(running) else { return Ok(None) };
+        let set = sets.iter().find(|it| it.name() == node.stateful_set());
+        let namespace = cluster.metadata.namespace.as_deref().unwrap_or("default");
+        let running = self.cache.borrow().get::<Pod>(namespace, &node.pod);
+        let live = set.and_then(|set| self.cache.borrow().live(&**set));
+        let (Some(set), Some(live), Some(running)) = (set, live, running) else { return Ok(None) };
         if node.is_broker {
             node_addresses::check(&self.writer, cluster, &running).await?;
         }
-        let pod = serde_json::from_value(replacement(set, &node.pod))
-            .map_err(|error| PlatformError::Failed(error.to_string()))?;
-        let namespace = cluster.metadata.namespace.as_deref().unwrap_or("default");
+        let pod = replacement(set, &live.data["spec"]["template"], &node.pod);
         let api: Api<DynamicObject> = Api::namespaced_with(
             self.writer.client().clone(),
             namespace,
@@ -47,27 +51,39 @@ impl Kubernetes {
     }
 }
 
-/// The pod that the StatefulSet controller would create.
-fn replacement(set: &Value, name: &str) -> Value {
-    let mut pod = set["spec"]["template"].clone();
-    (pod["apiVersion"], pod["kind"]) = (json!("v1"), json!("Pod"));
-    pod["metadata"]["name"] = json!(name);
-    pod["metadata"]["ownerReferences"] = json!([{
-        "apiVersion": "apps/v1", "kind": "StatefulSet", "controller": true,
-        "name": set["metadata"]["name"], "uid": set["metadata"]["uid"],
+/// The pod that the StatefulSet controller would create. `template` is the set's, with every field that the user gave it.
+fn replacement(set: &StatefulSet, template: &Value, name: &str) -> DynamicObject {
+    let mut pod = DynamicObject::new(name, &watch::api_resource(WatchedKind::Pod))
+        .data(json!({ "spec": template["spec"] }));
+    pod.metadata =
+        set.spec.as_ref().and_then(|it| it.template.metadata.clone()).unwrap_or_default();
+    pod.metadata.name = Some(name.to_owned());
+    pod.metadata.owner_references = Some(vec![OwnerReference {
+        api_version: "apps/v1".to_owned(),
+        kind: set.kind().to_owned(),
+        name: set.name().to_owned(),
+        uid: set.uid().unwrap_or_default().to_owned(),
+        controller: Some(true),
+        block_owner_deletion: None,
     }]);
-    if set["spec"]["volumeClaimTemplates"][0].is_object()
-        && let Some(volumes) = pod["spec"]["volumes"].as_array_mut()
+    if set.claim_template().is_some()
+        && let Some(volumes) = pod.data["spec"]["volumes"].as_array_mut()
     {
-        let claim = json!({ "claimName": format!("data-{name}") });
-        volumes.push(json!({ "name": "data", "persistentVolumeClaim": claim }));
+        let claim =
+            PersistentVolumeClaimVolumeSource { claim_name: claim_name(name), read_only: None };
+        let volume = Volume {
+            name: "data".to_owned(),
+            persistent_volume_claim: Some(claim),
+            ..Volume::default()
+        };
+        volumes.push(json!(volume));
     }
     pod
 }
 
 /// Whether the replacement fits in an exceeded quota once `running` is deleted. Returns `None` if
 /// the message is not about an exceeded quota.
-fn fits_quota(message: &str, running: &Value) -> Option<bool> {
+fn fits_quota(message: &str, running: &Pod) -> Option<bool> {
     let (_, amounts) = message.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
     let (requested, amounts) = amounts.split_once(", used: ")?;
     let (used, limited) = amounts.split_once(", limited: ")?;
@@ -86,24 +102,27 @@ fn fits_quota(message: &str, running: &Value) -> Option<bool> {
 }
 
 /// How much of a quota's resource a pod uses, in thousandths.
-fn usage(pod: &Value, resource: &str) -> i128 {
+fn usage(pod: &Pod, resource: &str) -> i128 {
     let (kind, name) = match resource.split_once('.') {
         _ if matches!(resource, "pods" | "count/pods") => return 1000,
         Some((kind @ ("limits" | "requests"), name)) => (kind, name),
         _ => ("requests", resource),
     };
-    let container_usage = |container: &Value| {
-        container["resources"][kind][name].as_str().and_then(milli_value).unwrap_or(0)
+    let container_usage = |container: &Container| {
+        let amounts = container.resources.as_ref().and_then(|it| {
+            if kind == "limits" { it.limits.as_ref() } else { it.requests.as_ref() }
+        });
+        amounts.and_then(|it| milli_value(&it.get(name)?.0)).unwrap_or(0)
     };
-    let containers = |key: &str| pod["spec"][key].as_array().into_iter().flatten();
+    let Some(spec) = &pod.spec else { return 0 };
     let (mut sidecars, mut init_peak) = (0, 0);
-    for container in containers("initContainers") {
+    for container in spec.init_containers.iter().flatten() {
         init_peak = (sidecars + container_usage(container)).max(init_peak);
-        if container["restartPolicy"] == "Always" {
+        if container.restart_policy.as_deref() == Some("Always") {
             sidecars += container_usage(container);
         }
     }
-    (sidecars + containers("containers").map(container_usage).sum::<i128>()).max(init_peak)
+    (sidecars + spec.containers.iter().map(container_usage).sum::<i128>()).max(init_peak)
 }
 
 #[cfg(test)]
@@ -114,6 +133,7 @@ mod tests {
     fn the_running_pods_share_of_a_quota_counts_as_free() {
         let container = json!({ "resources": { "limits": { "memory": "512Mi" } } });
         let running = json!({ "spec": { "containers": [container, container] } });
+        let running = serde_json::from_value(running).unwrap();
         for (requested, fits) in [("1Gi", true), ("1025Mi", false)] {
             let message = format!(
                 "exceeded quota: q, requested: limits.memory={requested},pods=1, \

@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::{Cluster, Key, Kind};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim};
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
-use serde_json::{Value, json};
 
+use super::objects::{ClaimExt as _, Object, claim_name, epoch_ms, parse};
 use super::{BrokerFailure, Kubernetes, RunningBrokers, RunningNode, pod_ref};
 use crate::platform::Platform as _;
 
 mod admission;
+pub(super) mod broker;
 pub(super) mod console;
 pub(super) mod exit;
 pub(super) mod pod;
@@ -42,9 +45,9 @@ impl Kubernetes {
         let stopped = running
             .nodes
             .iter()
-            .filter(|it| !it.is_running && !it.is_terminating && !cluster.spec.hibernated);
-        let node = stopped.min_by_key(|it| it.uid.is_some())?;
-        let pod = (node.pod.clone(), node.uid.clone());
+            .filter(|it| !it.is_running() && !it.is_terminating() && !cluster.spec.hibernated);
+        let node = stopped.min_by_key(|it| it.uid().is_some())?;
+        let pod = (node.pod.clone(), node.uid().map(str::to_owned));
         let diagnosis = match previous.filter(|it| it.pod == pod) {
             Some(previous) if now < previous.due => previous,
             Some(_) => {
@@ -60,28 +63,24 @@ impl Kubernetes {
     }
 
     async fn read_cause(&self, cluster: &Cluster, node: &RunningNode) -> Option<BrokerFailure> {
-        let cached = |kind: &str, name: &str| {
-            let metadata = json!({ "name": name, "namespace": cluster.metadata.namespace });
-            self.cache.borrow().object(&json!({ "kind": kind, "metadata": metadata }))
-        };
-        if node.uid.is_none() {
-            let set = cached("StatefulSet", node.stateful_set())?;
+        let namespace = cluster.metadata.namespace.as_deref()?;
+        if node.uid().is_none() {
+            let set = self.cache.borrow().get::<StatefulSet>(namespace, node.stateful_set())?;
             let (reason, message) = self
                 .latest_event(
-                    &set,
+                    &*set,
                     &["FailedCreate", "SuccessfulCreate"],
                     &format!("{} ", node.pod),
                 )
                 .await?;
             return (reason == "FailedCreate").then_some(BrokerFailure::PodRejected(message));
         }
-        let name = format!("data-{}", node.pod);
-        if let Some(claim) =
-            cached("PersistentVolumeClaim", &name).filter(|it| it["status"]["phase"] == "Pending")
-        {
+        let name = claim_name(&node.pod);
+        let claim = self.cache.borrow().get::<PersistentVolumeClaim>(namespace, &name);
+        if let Some(claim) = claim.filter(|it| it.phase() == Some("Pending")) {
             let (reason, message) = self
                 .latest_event(
-                    &claim,
+                    &*claim,
                     &["ProvisioningFailed", "FailedBinding", "ExternalProvisioning"],
                     "",
                 )
@@ -105,19 +104,15 @@ impl Kubernetes {
     /// The reason and message of an object's latest Event that has one of `reasons` and mentions `text`.
     pub(super) async fn latest_event(
         &self,
-        object: &Value,
+        object: &dyn Object,
         reasons: &[&str],
         text: &str,
     ) -> Option<(String, String)> {
-        let meta = &object["metadata"];
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Event"));
-        let api: Api<DynamicObject> = Api::namespaced_with(
-            self.writer.client().clone(),
-            meta["namespace"].as_str()?,
-            &resource,
-        );
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(self.writer.client().clone(), object.namespace(), &resource);
         let selector =
-            ListParams::default().fields(&format!("involvedObject.uid={}", meta["uid"].as_str()?));
+            ListParams::default().fields(&format!("involvedObject.uid={}", object.uid()?));
         let _permit = self.writer.permit().await;
         let events = api
             .list(&selector)
@@ -125,17 +120,18 @@ impl Kubernetes {
             .inspect_err(|error| tracing::debug!(%error, "cannot list Events"))
             .ok()?;
         let relevant = events.items.iter().filter_map(|event| {
-            let field = |key: &str| event.data[key].as_str().unwrap_or_default();
+            let event: Event = parse(event).ok()?;
+            let (reason, message) = (event.reason?, event.message.unwrap_or_default());
             // `ExternalProvisioning` events repeat alongside the provisioner's errors, so they rank
             // lowest. Timestamps have whole seconds, so warnings win ties.
             let order = (
-                field("reason") != "ExternalProvisioning",
-                field("lastTimestamp"),
-                field("type") == "Warning",
+                reason != "ExternalProvisioning",
+                epoch_ms(event.last_timestamp.as_ref()),
+                event.type_.as_deref() == Some("Warning"),
             );
-            (reasons.contains(&field("reason")) && field("message").contains(text))
-                .then(|| (order, field("reason"), field("message")))
+            (reasons.contains(&reason.as_str()) && message.contains(text))
+                .then_some((order, reason, message))
         });
-        relevant.max().map(|(_, reason, message)| (reason.to_owned(), message.to_owned()))
+        relevant.max().map(|(_, reason, message)| (reason, message))
     }
 }

@@ -1,9 +1,8 @@
 //! Finds in the status of a console's or a Connect worker's pod why it cannot run. Performs no I/O.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
 
-use crate::kubernetes::cache::is_ready;
-use crate::now::parse_rfc3339;
+use crate::kubernetes::objects::{ContainerExt as _, Object as _, PodExt as _};
 
 /// How long a pod may wait for its volumes and images before it is reported.
 const PENDING_MINUTES_MAX: i64 = 5;
@@ -29,30 +28,29 @@ pub(super) const CONSOLE: Workload = Workload {
 
 /// Returns why a pod is not ready and will not become so by waiting.
 pub(in crate::kubernetes) fn failure(
-    pod: &Value,
+    pod: &Pod,
     workload: &Workload,
     now_ms: i64,
 ) -> Option<String> {
-    if is_ready(pod) || !pod["metadata"]["deletionTimestamp"].is_null() {
+    if pod.is_ready() || pod.is_terminating() {
         return None;
     }
-    let name = pod["metadata"]["name"].as_str()?;
-    let items = |key: &str| pod["status"][key].as_array().into_iter().flatten();
-    if let Some(condition) = items("conditions").find(|it| it["reason"] == "Unschedulable") {
+    let name = pod.name();
+    if let Some(condition) = unschedulable_condition(pod) {
         return Some(format!(
             "{name}: {}; hint: check the placement and resources in {}",
-            condition["message"].as_str()?.trim_end_matches('.'),
+            condition.message.as_ref()?.trim_end_matches('.'),
             workload.template_field
         ));
     }
-    for container in items("initContainerStatuses").chain(items("containerStatuses")) {
+    for container in pod.init_container_statuses().iter().chain(pod.container_statuses()) {
         if let Some(cause) = container_failure(container, workload) {
-            return Some(format!("{name}, container {}: {cause}", container["name"].as_str()?));
+            return Some(format!("{name}, container {}: {cause}", container.name));
         }
     }
-    let created_ms = parse_rfc3339(pod["metadata"]["creationTimestamp"].as_str()?)?;
+
     let is_overdue =
-        pod["status"]["phase"] == "Pending" && now_ms - created_ms > PENDING_MINUTES_MAX * 60_000;
+        pod.phase() == Some("Pending") && pod.age_ms(now_ms)? > PENDING_MINUTES_MAX * 60_000;
     is_overdue.then(|| {
         format!(
             "{name} has not started within {PENDING_MINUTES_MAX} minutes; hint: `kubectl describe pod {name}` shows \
@@ -62,27 +60,30 @@ pub(in crate::kubernetes) fn failure(
 }
 
 /// Whether an autoscaler may still be adding a node for this pod.
-pub(in crate::kubernetes) fn may_await_node(pod: &Value, now_ms: i64) -> bool {
-    let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    let created_ms = pod["metadata"]["creationTimestamp"].as_str().and_then(parse_rfc3339);
-    conditions.any(|it| it["reason"] == "Unschedulable")
-        && created_ms.is_some_and(|ms| now_ms - ms <= PENDING_MINUTES_MAX * 60_000)
+pub(in crate::kubernetes) fn may_await_node(pod: &Pod, now_ms: i64) -> bool {
+    unschedulable_condition(pod).is_some()
+        && pod.age_ms(now_ms).is_some_and(|age_ms| age_ms <= PENDING_MINUTES_MAX * 60_000)
 }
 
-fn container_failure(container: &Value, workload: &Workload) -> Option<String> {
-    let waiting = &container["state"]["waiting"];
-    if let Some(reason) = waiting["reason"].as_str()
+fn unschedulable_condition(pod: &Pod) -> Option<&PodCondition> {
+    pod.conditions().iter().find(|it| it.reason.as_deref() == Some("Unschedulable"))
+}
+
+fn container_failure(container: &ContainerStatus, workload: &Workload) -> Option<String> {
+    if let Some(waiting) = container.waiting()
+        && let Some(reason) = &waiting.reason
         && (reason.contains("Image") || reason.ends_with("Error"))
     {
-        return Some(format!("{reason}: {}", waiting["message"].as_str().unwrap_or_default()));
+        return Some(format!("{reason}: {}", waiting.message.as_deref().unwrap_or_default()));
     }
-    let state = if waiting.is_null() { "state" } else { "lastState" };
-    let exit = container[state].get("terminated").filter(|it| it["exitCode"] != 0)?;
-    if exit["reason"] == "OOMKilled" {
+    let exit =
+        if container.waiting().is_some() { container.previous_exit() } else { container.exit() };
+    let exit = exit.filter(|it| it.exit_code != 0)?;
+    if exit.reason.as_deref() == Some("OOMKilled") {
         return Some(format!("out of memory; hint: raise {}.resources", workload.template_field));
     }
-    let cause = (workload.exit_cause)(exit["message"].as_str().unwrap_or_default());
-    Some(format!("exit code {}: {cause}", exit["exitCode"]))
+    let cause = (workload.exit_cause)(exit.message.as_deref().unwrap_or_default());
+    Some(format!("exit code {}: {cause}", exit.exit_code))
 }
 
 #[cfg(test)]
@@ -93,6 +94,7 @@ mod tests {
             "metadata": { "creationTimestamp": "1970-01-01T00:00:00Z" },
             "status": { "conditions": [{ "reason": "Unschedulable" }] },
         });
+        let pod = serde_json::from_value(pod).unwrap();
         assert_eq!([300_000, 300_001].map(|ms| super::may_await_node(&pod, ms)), [true, false]);
     }
 }

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use auth::ClientSecurity;
 use client::ClusterOptions;
-use crds::{Cluster, Key, Kind};
-use serde_json::Value;
+use crds::{Cluster, Key};
+use k8s_openapi::api::core::v1::{Pod, Service};
 
-use super::cache::{Cache, WatchedKind, is_ready};
-use super::{Kubernetes, REQUEST_TIMEOUT, RETRY_TIMEOUT, pods};
+use super::brokers::addresses::{bootstrap_addresses, bracketed, listener_port, load_balancers};
+use super::cache::{Cache, cluster_key};
+use super::objects::{Object as _, PodExt as _, StatefulSetExt as _};
+use super::{Kubernetes, REQUEST_TIMEOUT, RETRY_TIMEOUT, brokers};
 use crate::cluster::render::{self, HTTP_PORT, INTERNAL_TLS_ANNOTATION};
 use crate::kafka::AdminError;
 use crate::platform::{Platform as _, PlatformFuture};
@@ -51,7 +53,7 @@ impl Security {
     /// Returns the active security configuration. Pods are never rendered without knowing the
     /// stored state, because that could turn TLS off.
     pub(super) fn active(&self, cluster: &Cluster) -> ActiveSecurity {
-        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let key = cluster_key(cluster);
         match self.active.borrow().get(&key) {
             Some((uid, active))
                 if *uid == cluster.metadata.uid
@@ -68,13 +70,12 @@ impl Security {
 }
 
 impl Kubernetes {
-    async fn report(&self, pod: Option<&Value>) -> Result<BrokerReport, ReportError> {
-        let address =
-            pod.filter(|it| pods::is_running(it)).and_then(|it| it["status"]["podIP"].as_str());
+    async fn report(&self, pod: Option<&Pod>) -> Result<BrokerReport, ReportError> {
+        let address = pod.filter(|it| it.is_broker_running()).and_then(|it| it.ip());
         let address = address.ok_or(ReportError::NotRunning)?;
         let fetch = async {
             let stream = self.world.net.connect(address, HTTP_PORT).await?;
-            client::http::get(stream, &pods::bracketed(address), "/security").await
+            client::http::get(stream, &bracketed(address), "/security").await
         };
         let response = match self.world.clock.timeout(REPORT_TIMEOUT, fetch).await {
             Some(result) => result.map_err(|error| error.to_string()),
@@ -84,7 +85,7 @@ impl Kubernetes {
         match response.status().as_u16() {
             200 => serde_json::from_str(response.body())
                 .map_err(|error| ReportError::Failed(error.to_string())),
-            404 if pod.is_some_and(is_ready) => Err(ReportError::Unsupported),
+            404 if pod.is_some_and(Pod::is_ready) => Err(ReportError::Unsupported),
             status => Err(ReportError::Failed(format!("status {status}"))),
         }
     }
@@ -121,45 +122,51 @@ impl SecurityPlatform for Kubernetes {
     }
 
     fn deployment(&self, cluster: &Cluster) -> Deployment {
-        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let key = cluster_key(cluster);
         let cache = self.cache.borrow();
-        let (sets, pods) =
-            (cache.stateful_sets(cluster), cache.cluster_objects(WatchedKind::Pod, &key));
-        let mut templates =
-            sets.iter().map(|set| &set["spec"]["template"]).chain(pods.iter().map(Rc::as_ref));
+        let (sets, pods) = (cache.stateful_sets(cluster), cache.pods(cluster));
+        let templates = sets.iter().map(|set| set.template_annotation(INTERNAL_TLS_ANNOTATION));
+        let mut tls_annotations =
+            templates.chain(pods.iter().map(|pod| pod.annotation(INTERNAL_TLS_ANNOTATION)));
         let has_run = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
-        let has_no_workload = pods::has_no_workload(&key, &cache);
-        let image = cluster.spec.image.clone().or_else(|| pods::image(cluster, &cache));
+        let has_no_workload = brokers::has_no_workload(&key, &cache);
+        let image = cluster.spec.image.clone().or_else(|| brokers::image(cluster, &cache));
         let image = image.as_ref().unwrap_or(&self.image);
         let server_name = format!("{}-brokers.{}.svc", key.name, key.namespace);
         Deployment {
             default_tls: (has_no_workload && !has_run).then_some(true),
-            has_internal_tls: templates
-                .any(|it| it["metadata"]["annotations"][INTERNAL_TLS_ANNOTATION] == "true"),
+            has_internal_tls: tls_annotations.any(|it| it == Some("true")),
             starts_together: has_no_workload
                 || (cluster.spec.hibernated && pods.is_empty())
-                || !(has_run || pods.iter().any(|pod| pods::is_running(pod))),
+                || !(has_run || pods.iter().any(|pod| pod.is_broker_running())),
             changes_image: pods
                 .iter()
-                .any(|pod| pods::broker_container(&pod["spec"]["containers"])["image"] != *image),
+                .any(|pod| pod.broker().and_then(|it| it.image.as_ref()) != Some(image)),
             // One wildcard covers brokers that are added later.
             internal_names: [format!("*.{server_name}"), server_name.clone()].into(),
-            listener_names: listener_names(&pods::effective_cluster(cluster, &cache), &key, &cache),
+            listener_names: listener_names(
+                &brokers::effective_cluster(cluster, &cache),
+                &key,
+                &cache,
+            ),
             server_name,
         }
     }
 
     fn reports<'a>(&'a self, cluster: &'a Cluster) -> PlatformFuture<'a, Reports> {
-        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let key = cluster_key(cluster);
         let cache = self.cache.borrow();
-        let pods = cache.cluster_objects(WatchedKind::Pod, &key);
-        let nodes = render::nodes(&pods::effective_cluster(cluster, &cache).spec);
+        if let Err(error) = cache.check_readable(&key) {
+            return Box::pin(std::future::ready(Err(error)));
+        }
+        let pods = cache.pods(cluster);
+        let nodes = render::nodes(&brokers::effective_cluster(cluster, &cache).spec);
         let requests = nodes.iter().filter_map(|node| {
             let name = node.pod(&key.name);
-            let pod = pods.iter().find(|pod| pod["metadata"]["name"] == *name).cloned();
+            let pod = pods.iter().find(|pod| pod.name() == name).cloned();
             // A fenced broker reads the current files when it resumes.
             let is_fenced = render::fenced_broker(cluster) == Some(node.id)
-                && !pod.as_deref().is_some_and(is_ready);
+                && !pod.as_deref().is_some_and(Pod::is_ready);
             (!is_fenced).then_some(async move { (name, self.report(pod.as_deref()).await) })
         });
         let requests = futures_util::future::join_all(requests);
@@ -167,7 +174,7 @@ impl SecurityPlatform for Kubernetes {
     }
 
     fn activate(&self, cluster: &Cluster, active: ActiveSecurity) {
-        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let key = cluster_key(cluster);
         let mut by_cluster = self.security.active.borrow_mut();
         if by_cluster.insert(key, (cluster.metadata.uid.clone(), active)).is_none() {
             let resources = self.resources();
@@ -181,18 +188,17 @@ impl SecurityPlatform for Kubernetes {
         cluster: &'a Cluster,
         version: &'a str,
     ) -> PlatformFuture<'a, ()> {
-        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-        let mut stale = self.cache.borrow().cluster_objects(WatchedKind::Pod, &key);
+        let mut stale = self.cache.borrow().pods(cluster);
         stale.retain(|pod| {
-            let meta = &pod["metadata"];
-            pods::is_running(pod)
-                && meta["deletionTimestamp"].is_null()
-                && meta["annotations"][REVISION_ANNOTATION] != version
+            pod.is_broker_running()
+                && !pod.is_terminating()
+                && pod.annotation(REVISION_ANNOTATION) != Some(version)
         });
         Box::pin(async move {
             for pod in stale {
                 // The kubelet's periodic refresh is the fallback.
-                if let Err(error) = self.writer.annotate(&pod, REVISION_ANNOTATION, version).await {
+                if let Err(error) = self.writer.annotate(&*pod, REVISION_ANNOTATION, version).await
+                {
                     tracing::warn!(%error, "cannot trigger a refresh of the pod's certificates");
                 }
             }
@@ -201,7 +207,7 @@ impl SecurityPlatform for Kubernetes {
     }
 
     fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError> {
-        let addresses = pods::bootstrap_addresses(cluster, &self.cache.borrow());
+        let addresses = bootstrap_addresses(cluster, &self.cache.borrow());
         if addresses.is_empty() {
             return Err(AdminError::Unreachable("no broker's pod has an address yet".to_owned()));
         }
@@ -242,26 +248,29 @@ fn listener_names(cluster: &Cluster, key: &Key, cache: &Cache) -> BTreeSet<Strin
         names.insert(format!("{name}-bootstrap.{namespace}{suffix}"));
         names.insert(format!("*.{name}-brokers.{namespace}{suffix}"));
     }
-    let text = |value: &Value| value.as_str().map(str::to_owned);
+
     for listener in
         cluster.spec.listeners.iter().filter(|it| it.tls && it.certificate_secret_name.is_none())
     {
         let nodes = render::nodes(&cluster.spec);
         names.extend(listener.bootstrap_host.clone());
         names.extend(nodes.iter().filter_map(|node| listener.host_of(node.id)));
-        let services = cache.cluster_objects(WatchedKind::Service, key);
-        for service in services.iter().filter(|it| it["spec"]["ports"][0]["name"] == *listener.name)
-        {
-            let ingress =
-                service["status"]["loadBalancer"]["ingress"].as_array().into_iter().flatten();
-            names.extend(ingress.flat_map(|it| [&it["hostname"], &it["ip"]]).filter_map(text));
+        let is_of_listener = |service: &Rc<Service>| {
+            listener_port(service).is_some_and(|port| port.name.as_ref() == Some(&listener.name))
+        };
+        for service in cache.list::<Service>(key).into_iter().filter(is_of_listener) {
+            names.extend(
+                load_balancers(&service)
+                    .iter()
+                    .flat_map(|it| [&it.hostname, &it.ip])
+                    .flatten()
+                    .cloned(),
+            );
             if listener.type_ == crds::cluster::ListenerType::ClusterIp {
-                names.extend(
-                    text(&service["metadata"]["name"]).map(|it| format!("{it}.{namespace}.svc")),
-                );
+                names.insert(format!("{}.{namespace}.svc", service.name()));
             }
-            if service["spec"]["type"] == "NodePort" {
-                let pods = cache.cluster_objects(WatchedKind::Pod, key);
+            if service.spec.as_ref().and_then(|it| it.type_.as_deref()) == Some("NodePort") {
+                let pods = cache.pods(cluster);
                 let address = |pod| super::node_addresses::advertised_address(pod, &listener.name);
                 names.extend(pods.iter().map(Rc::as_ref).filter_map(address).map(str::to_owned));
             }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use crds::security::SecretTemplate;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1 as core;
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::kubernetes::write::{FIELD_MANAGER, Writer, api_error};
@@ -22,6 +24,14 @@ const OWNER_ANNOTATION: &str = "klamm.io/owner";
 /// The keys that came from `secretTemplate`, as JSON. Keys that leave the template are removed, and
 /// keys that other clients added are kept.
 const TEMPLATE_ANNOTATION: &str = "klamm.io/template-keys";
+
+/// The value of [`TEMPLATE_ANNOTATION`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct TemplateKeys {
+    labels: Vec<String>,
+    annotations: Vec<String>,
+}
 
 /// A Secret's namespace and name.
 type NamespacedName = (String, String);
@@ -65,26 +75,16 @@ impl Secrets {
     ) -> Result<(), PlatformError> {
         let Secret { namespace, name, .. } = secret;
         let api: Api<core::Secret> = Api::namespaced(writer.client().clone(), namespace);
-        let mut object = to_object(secret);
+
         let field_manager = Some(FIELD_MANAGER.to_owned());
         let _permit = writer.write_permit().await?;
         let response = match previous {
             Some(previous) => {
-                object["metadata"]["resourceVersion"] = json!(previous.version);
-                for removed in previous.data.keys().filter(|key| !secret.data.contains_key(*key)) {
-                    object["data"][removed] = Value::Null;
-                }
-                remove_stale_metadata(&mut object["metadata"], &previous.template);
-                api.patch(
-                    name,
-                    &PatchParams { field_manager, ..PatchParams::default() },
-                    &Patch::Merge(object),
-                )
-                .await
+                let parameters = PatchParams { field_manager, ..PatchParams::default() };
+                api.patch(name, &parameters, &Patch::Merge(merge_patch(secret, previous))).await
             }
             None => {
-                let object = serde_json::from_value(object).expect("it has the shape of a Secret");
-                api.create(&PostParams { field_manager, dry_run: false }, &object).await
+                api.create(&PostParams { field_manager, dry_run: false }, &to_object(secret)).await
             }
         };
         self.forget(namespace, name);
@@ -110,15 +110,16 @@ impl Secrets {
             .as_ref()
             .and_then(|entries| entries.get(OWNER_ANNOTATION)?.split_once('/'));
         let keys = meta.annotations.as_ref().and_then(|entries| entries.get(TEMPLATE_ANNOTATION));
-        let keys: Value = keys.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
-        let listed = |entries: &Option<BTreeMap<String, String>>, part: &str| {
-            let keys = keys[part].as_array().into_iter().flatten().filter_map(Value::as_str);
-            keys.filter_map(|key| Some((key.to_owned(), entries.as_ref()?.get(key)?.clone())))
+        let keys: TemplateKeys =
+            keys.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        let listed = |entries: &Option<BTreeMap<String, String>>, keys: &[String]| {
+            keys.iter()
+                .filter_map(|key| Some((key.clone(), entries.as_ref()?.get(key)?.clone())))
                 .collect()
         };
         let template = SecretTemplate {
-            labels: listed(&meta.labels, "labels"),
-            annotations: listed(&meta.annotations, "annotations"),
+            labels: listed(&meta.labels, &keys.labels),
+            annotations: listed(&meta.annotations, &keys.annotations),
         };
         let data = fetched.data.into_iter().flatten();
         let secret = Rc::new(Secret {
@@ -145,42 +146,66 @@ impl Secrets {
     }
 }
 
-fn to_object(secret: &Secret) -> Value {
-    let data: BTreeMap<_, _> = secret
+fn to_object(secret: &Secret) -> core::Secret {
+    let SecretTemplate { mut labels, mut annotations } = secret.template.clone();
+    if secret.template != SecretTemplate::default() {
+        let keys = TemplateKeys {
+            labels: labels.keys().cloned().collect(),
+            annotations: annotations.keys().cloned().collect(),
+        };
+        annotations.insert(TEMPLATE_ANNOTATION.to_owned(), json!(keys).to_string());
+    }
+    for key in ["app.kubernetes.io/name", "app.kubernetes.io/managed-by"] {
+        labels.insert(key.to_owned(), "klamm".to_owned());
+    }
+    if let Some(Owner { kind, name, .. }) = &secret.owner {
+        annotations.insert(OWNER_ANNOTATION.to_owned(), format!("{kind}/{name}"));
+    }
+    let metadata = ObjectMeta {
+        name: Some(secret.name.clone()),
+        namespace: Some(secret.namespace.clone()),
+        labels: Some(labels),
+        annotations: Some(annotations),
+        owner_references: secret.owner.as_ref().and_then(owner_reference).map(|it| vec![it]),
+        ..ObjectMeta::default()
+    };
+    let data = secret
         .data
         .iter()
-        .map(|(key, value)| (key, ByteString(value.clone().into_bytes())))
-        .collect();
-    let SecretTemplate { labels, annotations } = &secret.template;
-    let mut metadata = json!({
-        "name": secret.name, "namespace": secret.namespace, "labels": labels, "annotations": annotations,
-    });
-    for key in ["app.kubernetes.io/name", "app.kubernetes.io/managed-by"] {
-        metadata["labels"][key] = json!("klamm");
-    }
-    if secret.template != SecretTemplate::default() {
-        let (labels, annotations) =
-            (Vec::from_iter(labels.keys()), Vec::from_iter(annotations.keys()));
-        let keys = json!({ "labels": labels, "annotations": annotations });
-        metadata["annotations"][TEMPLATE_ANNOTATION] = json!(keys.to_string());
-    }
-    if let Some(Owner { kind, name, uid }) = &secret.owner {
-        metadata["annotations"][OWNER_ANNOTATION] = json!(format!("{kind}/{name}"));
-        metadata["ownerReferences"] = json!(uid.as_ref().map(|uid| [json!({
-            "apiVersion": crds::API_VERSION, "kind": kind, "name": name, "uid": uid,
-            "controller": true,
-        })]));
-    }
-    json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data })
+        .map(|(key, value)| (key.clone(), ByteString(value.clone().into_bytes())));
+    core::Secret { metadata, data: Some(data.collect()), ..core::Secret::default() }
 }
 
-/// Makes a merge patch remove the keys that have left the template.
-fn remove_stale_metadata(metadata: &mut Value, previous: &SecretTemplate) {
-    let labels = previous.labels.keys().map(|key| ("labels", key.as_str()));
-    let annotations = previous.annotations.keys().map(String::as_str).chain([TEMPLATE_ANNOTATION]);
-    for (part, key) in labels.chain(annotations.map(|key| ("annotations", key))) {
-        if metadata[part].get(key).is_none() {
-            metadata[part][key] = Value::Null;
+fn owner_reference(owner: &Owner) -> Option<OwnerReference> {
+    Some(OwnerReference {
+        api_version: crds::API_VERSION.to_owned(),
+        kind: owner.kind.clone(),
+        name: owner.name.clone(),
+        uid: owner.uid.clone()?,
+        controller: Some(true),
+        block_owner_deletion: None,
+    })
+}
+
+/// Returns the patch that turns `previous` into `secret`. What is to be removed must be `null` in it.
+fn merge_patch(secret: &Secret, previous: &Secret) -> Value {
+    fn remove_unless_set(object: &mut Value, key: &str) {
+        if object.get(key).is_none() {
+            object[key] = Value::Null;
         }
     }
+    let mut object = to_object(secret);
+    object.metadata.resource_version = Some(previous.version.clone());
+    let mut patch = json!(object);
+    previous.data.keys().for_each(|key| remove_unless_set(&mut patch["data"], key));
+    let metadata = &mut patch["metadata"];
+    previous.template.labels.keys().for_each(|key| remove_unless_set(&mut metadata["labels"], key));
+    for key in previous.template.annotations.keys().map(String::as_str).chain([TEMPLATE_ANNOTATION])
+    {
+        remove_unless_set(&mut metadata["annotations"], key);
+    }
+    if secret.owner.is_some() {
+        remove_unless_set(metadata, "ownerReferences");
+    }
+    patch
 }

@@ -268,7 +268,7 @@ fn pod_that_still_mounts_a_deleted_claim_is_not_restarted() {
             let running =
                 fixture.kubernetes.brokers(&fixture.cluster()).expect("the brokers exist");
             let node = &running.nodes[0];
-            assert_eq!((node.is_outdated, node.is_losing_volume), (is_pending, !is_pending));
+            assert_eq!((node.is_outdated, node.is_losing_volume()), (is_pending, !is_pending));
             fixture.settle().await;
             assert_eq!(fixture.condition("VolumeAtRisk").contains("data-demo-0"), !is_pending);
         }
@@ -295,7 +295,7 @@ fn force_deleted_pods_are_counted() {
         fixture.declare(&three_brokers());
         fixture.settle().await;
         for (is_running, forced) in [(false, 0), (true, 1)] {
-            let deleted = pod("demo-1", &status(is_running));
+            let deleted = dynamic(WatchedKind::Pod, pod("demo-1", &status(is_running)));
             fixture.kubernetes.on_deleted(WatchedKind::Pod, &deleted);
             assert_eq!(fixture.kubernetes.stats.forced_deletes.get(), forced);
         }
@@ -304,25 +304,54 @@ fn force_deleted_pods_are_counted() {
 
 #[test]
 fn each_out_of_memory_kill_is_one_warning() {
-    run(async |fixture| {
-        let terminated = |reason: &str, at: &str| json!({ "terminated": { "reason": reason, "finishedAt": at } });
-        let running = || json!({ "running": {} });
-        for (state, last, is_new) in [
-            (running(), json!({}), false),
-            (terminated("OOMKilled", "1"), json!({}), true),
-            (running(), terminated("OOMKilled", "1"), false),
-            (running(), terminated("OOMKilled", "2"), true),
-            (terminated("Completed", "3"), terminated("OOMKilled", "2"), false),
-        ] {
-            let broker = json!({ "name": "broker", "state": state, "lastState": last });
-            let pod = pod("demo-0", &json!({ "containerStatuses": [broker] }));
-            let warning = fixture.kubernetes.oom_warning(&pod);
-            let warning =
-                warning.as_ref().map(|it| (it.is_warning, &*it.reason, &*it.regarding.name));
-            assert_eq!(warning, is_new.then_some((true, "OutOfMemory", "demo")), "{pod}");
-            fixture.server.put(WatchedKind::Pod, pod);
-            fixture.sync_cache();
-        }
+    let terminated = |reason: &str, minute: u8| json!({ "terminated": { "reason": reason, "finishedAt": format!("2026-01-01T00:0{minute}:00Z") } });
+    let running = || json!({ "running": {} });
+    let mut before = Default::default();
+    for (state, last, is_new) in [
+        (running(), json!({}), false),
+        (terminated("OOMKilled", 1), json!({}), true),
+        (running(), terminated("OOMKilled", 1), false),
+        (running(), terminated("OOMKilled", 2), true),
+        (terminated("Completed", 3), terminated("OOMKilled", 2), false),
+    ] {
+        let broker = json!({ "name": "broker", "state": state, "lastState": last });
+        let after =
+            serde_json::from_value(pod("demo-0", &json!({ "containerStatuses": [broker] })))
+                .unwrap();
+        let warning = crate::kubernetes::oom_warning(&before, &after);
+        let warning = warning.as_ref().map(|it| (it.is_warning, &*it.reason, &*it.regarding.name));
+        assert_eq!(warning, is_new.then_some((true, "OutOfMemory", "demo")), "{broker}");
+        before = after;
+    }
+}
+
+/// Taken for absent, the StatefulSet would get the operator's image, and its stopped pod would be deleted.
+#[test]
+fn an_object_that_cannot_be_parsed_holds_up_only_its_own_cluster() {
+    run(async |mut fixture| {
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        let mut outdated = pod("demo-1", &status(false));
+        outdated["metadata"]["annotations"] = json!({ "klamm.io/restart": "asked" });
+        fixture.server.put(WatchedKind::Pod, outdated);
+        let mut set = fixture.server.object(WatchedKind::StatefulSet, "demo").unwrap();
+        set["status"] = json!({ "readyReplicas": "some" });
+        fixture.server.put(WatchedKind::StatefulSet, set.clone());
+        let mut upgraded = Fixture::new("klamm:2", fixture.server.clone());
+        let before = fixture.server.writes().len();
+        upgraded.settle().await;
+        let writes = fixture.server.writes().split_off(before);
+        assert!(writes.iter().all(|it| it.ends_with("/status")), "{writes:?}");
+        let ready = upgraded.condition("Ready");
+        assert!(ready.contains("cannot parse StatefulSet shop/demo"), "{ready}");
+
+        let other = serde_json::from_value(resource("Cluster", "other", &three_brokers())).unwrap();
+        assert_eq!(upgraded.kubernetes.run_brokers(&other).await, Ok(()));
+
+        set["status"] = json!({});
+        fixture.server.put(WatchedKind::StatefulSet, set);
+        upgraded.settle().await;
+        assert_eq!(fixture.server.object(WatchedKind::Pod, "demo-1"), None);
     });
 }
 

@@ -278,17 +278,18 @@ fn claim_of_a_ready_broker_needs_labels_unless_it_is_watched() {
         let cluster = fixture.server.object(WatchedKind::Resource(Kind::Cluster), "demo").unwrap();
         let cluster = serde_json::from_value(cluster).unwrap();
         let mut cache = fixture.kubernetes.cache.borrow_mut();
-        cache.on_applied(WatchedKind::Pod, pod);
+        cache.on_applied(WatchedKind::Pod, dynamic(WatchedKind::Pod, pod));
         cache.on_applied(
             WatchedKind::Claim,
-            claim(&json!({ "labels": { "klamm.io/cluster": "old" } })),
+            dynamic(WatchedKind::Claim, claim(&json!({ "labels": { "klamm.io/cluster": "old" } }))),
         );
         let [claim] = &crate::kubernetes::volumes::unwatched_claims(&cluster, &cache)[..] else {
             panic!("expected one claim")
         };
+        let claim = json!(claim);
         assert_eq!(claim["metadata"]["labels"]["klamm.io/cluster"], "demo");
         assert!(claim["metadata"]["labels"]["app.kubernetes.io/managed-by"].is_null());
-        cache.on_applied(WatchedKind::Claim, claim.clone());
+        cache.on_applied(WatchedKind::Claim, dynamic(WatchedKind::Claim, claim));
         assert!(crate::kubernetes::volumes::unwatched_claims(&cluster, &cache).is_empty());
     });
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 
 use super::super::write::{MAX_IN_FLIGHT, Writer};
-use super::{run, service};
+use super::{WatchedKind, dynamic, run, service};
 
 #[test]
 fn queued_writes_are_dropped_if_the_lease_expires() {
@@ -30,7 +30,7 @@ fn queued_writes_are_dropped_if_the_lease_expires() {
         let client = kube::Client::new(router, "default");
         let writer = Writer::new(client, Rc::new(move || leader_flag.get()));
 
-        let object = service("demo", None, &json!({}));
+        let object = dynamic(WatchedKind::Service, service("demo", None, &json!({})));
         let mut writes = pin!(join_all((0..100).map(|_| writer.set_label(&object, "marked"))));
         let clock = &fixture.kubernetes.world.clock;
         // Wait until the allowed requests have arrived, and one more interval to catch any excess.

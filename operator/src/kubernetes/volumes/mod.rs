@@ -5,13 +5,17 @@ pub(super) mod reclaim_policy;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crds::Cluster;
 use crds::cluster::VolumePolicy;
-use crds::{Cluster, Quantity};
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::core::ObjectMeta;
 
-use super::cache::{Cache, WatchedKind, is_ready};
-use super::write::{controller_uid, log_name};
-use super::{Kubernetes, PlatformError, RunningNode, node_loss, pod_ref, pods, render};
+use super::cache::Cache;
+use super::objects::{ClaimExt as _, Object as _, PodExt as _, StatefulSetExt as _, claim_name};
+use super::{Kubernetes, PlatformError, RunningNode, brokers, node_loss, pod_ref, render, subset};
+
+/// A claim in the cache.
+type Claim = Rc<PersistentVolumeClaim>;
 
 /// How long to wait before retrying a rejected expansion. The StorageClass or a quota may have
 /// changed by then.
@@ -22,13 +26,14 @@ const MAX_LISTED_CLAIMS: usize = 8;
 impl Kubernetes {
     /// Returns the claims that request less than the declared size, except those whose expansion
     /// was recently rejected.
-    pub(super) fn claims_to_expand(&self, cluster: &Cluster) -> Vec<(Rc<Value>, String)> {
+    pub(super) fn claims_to_expand(&self, cluster: &Cluster) -> Vec<(Claim, String)> {
         let cache = self.cache.borrow();
 
-        let mut undersized = undersized_claims(&pods::effective_cluster(cluster, &cache), &cache);
+        let mut undersized =
+            undersized_claims(&brokers::effective_cluster(cluster, &cache), &cache);
         let (rejected, now) = (self.rejected_expansions.borrow(), self.world.clock.tick());
         undersized.retain(|(claim, declared)| {
-            let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
+            let uid = claim.uid().unwrap_or_default();
             rejected.get(uid).is_none_or(|(size, retry_at)| size != declared || *retry_at <= now)
         });
         undersized
@@ -36,17 +41,17 @@ impl Kubernetes {
 
     pub(super) async fn expand_volumes(&self, cluster: &Cluster) -> Result<(), PlatformError> {
         for (claim, size) in self.claims_to_expand(cluster) {
-            match self.writer.expand(&claim, &size).await {
+            match self.writer.expand(&*claim, &size).await {
                 Ok(()) => {}
                 // The StorageClass, a quota or a webhook rejected the expansion. A different size
                 // is tried without delay.
                 Err(PlatformError::Forbidden(error) | PlatformError::Invalid(error)) => {
                     tracing::warn!(
-                        resource = %log_name(&claim),
+                        resource = %claim.log_name(),
                         error = error,
                         "cannot expand a volume"
                     );
-                    let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
+                    let uid = claim.uid().unwrap_or_default();
                     let retry_at = self.world.clock.tick() + EXPANSION_BACKOFF;
                     self.rejected_expansions.borrow_mut().insert(uid.to_owned(), (size, retry_at));
                 }
@@ -68,7 +73,7 @@ impl Kubernetes {
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         // The node's pool may have been removed from the spec.
         let Ok((feasible, _)) = self.feasible_cluster(cluster) else { return Ok(()) };
-        let effective = pods::effective_cluster(&feasible, &self.cache.borrow());
+        let effective = brokers::effective_cluster(&feasible, &self.cache.borrow());
         let Some(pod) = render::pod_name(name, &effective.spec, id) else { return Ok(()) };
         let claim = pod_claim(cluster, &pod, &self.cache.borrow());
         match claim {
@@ -99,100 +104,80 @@ impl Kubernetes {
     }
 }
 
-/// Returns the name of a claim's pod and the capacity of its volume.
-pub(super) fn capacity(claim: &Value) -> Option<(String, Quantity)> {
-    let pod = claim["metadata"]["name"].as_str()?.strip_prefix("data-")?;
-    let capacity = claim["status"]["capacity"]["storage"].as_str()?;
-    Some((pod.to_owned(), Quantity(capacity.to_owned())))
-}
-
 /// Returns the claims of the Cluster's nodes.
-fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
+fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Claim> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let nodes = render::nodes(&cluster.spec);
     // Exclude terminating claims and those of removed brokers.
-    let is_used = |claim: &Rc<Value>| {
-        let belongs_to =
-            |node: &render::Node| claim["metadata"]["name"] == *format!("data-{}", node.pod(name));
-        claim["metadata"]["deletionTimestamp"].is_null() && nodes.iter().any(belongs_to)
+    let is_used = |claim: &Claim| {
+        let belongs_to = |node: &render::Node| claim.name() == claim_name(&node.pod(name));
+        !claim.is_terminating() && nodes.iter().any(belongs_to)
     };
     cache.claims(cluster).into_iter().filter(is_used).collect()
 }
 
 /// Returns the used claims that request less than the declared size, with that size. An unbound
 /// claim cannot be expanded.
-fn undersized_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Rc<Value>, String)> {
-    let with_size = |claim: Rc<Value>| {
-        let (declared, _) =
-            cluster.spec.storage_of(claim["metadata"]["labels"][render::POOL_LABEL].as_str());
-        let requested = Quantity(requested_size(&claim)?.to_owned()).bytes().ok()?;
-        (claim["status"]["phase"] == "Bound" && requested < declared.bytes().ok()?)
+fn undersized_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Claim, String)> {
+    let with_size = |claim: Claim| {
+        let (declared, _) = cluster.spec.storage_of(claim.label(render::POOL_LABEL));
+        let requested = claim.requested_size()?.bytes().ok()?;
+        (claim.phase() == Some("Bound") && requested < declared.bytes().ok()?)
             .then(|| (claim, declared.0.clone()))
     };
     used_claims(cluster, cache).into_iter().filter_map(with_size).collect()
 }
 
 /// Returns the claims that lack labels or annotations, including those that removed brokers have left.
-pub(super) fn unlabeled_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
+pub(super) fn unlabeled_claims(cluster: &Cluster, cache: &Cache) -> Vec<Claim> {
     let desired = render::claim_metadata(&cluster.spec);
     let mut claims = cache.claims(cluster);
-    claims.retain(|claim| claim["metadata"]["deletionTimestamp"].is_null());
-    claims.retain(|claim| !super::subset::is_subset(&desired, &claim["metadata"]));
+    claims.retain(|claim| !claim.is_terminating());
+    claims.retain(|claim| !subset::has_metadata(&desired, &claim.metadata));
     claims
 }
 
 /// Returns the claims that ready brokers mount but that lack the Cluster's labels, as when a user has created them from
 /// snapshots. Each is given as its name and the labels that it needs.
-pub(super) fn unwatched_claims(cluster: &Cluster, cache: &Cache) -> Vec<Value> {
+pub(super) fn unwatched_claims(cluster: &Cluster, cache: &Cache) -> Vec<PersistentVolumeClaim> {
     let sets = cache.stateful_sets(cluster);
-    let claim_of = |pod: &Rc<Value>| {
-        let pod_name = pod["metadata"]["name"].as_str()?;
-        let name = format!("data-{pod_name}");
-        pod["spec"]["volumes"]
-            .as_array()?
-            .iter()
-            .find(|it| it["persistentVolumeClaim"]["claimName"] == *name)?;
-        let (set_name, _) = pod_name.rsplit_once('-')?;
-        let set = sets.iter().find(|it| it["metadata"]["name"] == *set_name)?;
-        let mut labels =
-            set["spec"]["volumeClaimTemplates"][0]["metadata"]["labels"].as_object()?.clone();
+    let claim_of = |pod: &Rc<Pod>| {
+        let name = claim_name(pod.name());
+        let volumes = pod.spec.as_ref()?.volumes.iter().flatten();
+        volumes
+            .filter_map(|it| it.persistent_volume_claim.as_ref())
+            .find(|it| it.claim_name == name)?;
+        let (set_name, _) = pod.name().rsplit_once('-')?;
+        let set = sets.iter().find(|it| it.name() == set_name)?;
+        let mut labels = set.claim_template()?.metadata.labels.clone()?;
         // Helm owns labels such as managed-by, and would report a conflict.
         labels
             .retain(|key, _| key.starts_with("klamm.io/") || key == "app.kubernetes.io/component");
-        let metadata =
-            json!({ "name": name, "namespace": pod["metadata"]["namespace"], "labels": labels });
-        Some(json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata }))
+        let metadata = ObjectMeta {
+            name: Some(name),
+            namespace: pod.metadata.namespace.clone(),
+            labels: Some(labels),
+            ..ObjectMeta::default()
+        };
+        Some(PersistentVolumeClaim { metadata, spec: None, status: None })
     };
-    let pods = cache.cluster_objects(
-        WatchedKind::Pod,
-        &crds::resource::key(crds::Kind::Cluster, &cluster.metadata),
-    );
+    let (pods, known) = (cache.pods(cluster), cache.claims(cluster));
     // A broker becomes ready only on an empty volume or on its own cluster's.
-    let claims = pods.iter().filter(|pod| is_ready(pod)).filter_map(claim_of);
-    let known = cache.claims(cluster);
-    claims
-        .filter(|claim| known.iter().all(|it| it["metadata"]["name"] != claim["metadata"]["name"]))
-        .collect()
+    let claims = pods.iter().filter(|pod| pod.is_ready()).filter_map(claim_of);
+    claims.filter(|claim| known.iter().all(|it| it.name() != claim.name())).collect()
 }
 
 /// Returns a message if stopping a pod would complete the deletion of its claim.
 pub(super) fn hibernation_error(cluster: &Cluster, cache: &Cache) -> Option<String> {
-    let is_deleted = |object: &Value| !object["metadata"]["deletionTimestamp"].is_null();
-    let pods = cache.cluster_objects(
-        WatchedKind::Pod,
-        &crds::resource::key(crds::Kind::Cluster, &cluster.metadata),
-    );
-    let mounting = pods.iter().filter(|pod| !is_deleted(pod) && !pod["spec"]["nodeName"].is_null());
-    let mut names = mounting.filter_map(|pod| pod["metadata"]["name"].as_str());
-    let pod = names.find(|pod| pod_claim(cluster, pod, cache).is_some_and(|it| is_deleted(&it)))?;
+    let pods = cache.pods(cluster);
+    let mounting = pods.iter().filter(|pod| !pod.is_terminating() && pod.node_name().is_some());
+    let pod = mounting
+        .map(|pod| pod.name())
+        .find(|pod| pod_claim(cluster, pod, cache).is_some_and(|it| it.is_terminating()))?;
     Some(format!(
         "the brokers keep running, because the claim data-{pod} was deleted and would go with its pod; hint: set \
          hibernated: false, and save or replace that volume first"
     ))
-}
-
-fn requested_size(claim: &Value) -> Option<&str> {
-    claim["spec"]["resources"]["requests"]["storage"].as_str()
 }
 
 /// Returns a message if a volume is smaller than declared.
@@ -205,33 +190,31 @@ pub(super) fn pending_expansion(cluster: &Cluster, cache: &Cache) -> Option<Stri
         "storage.size is {}, but the claim {} requests {}; hint: expansion requires \
          allowVolumeExpansion in the StorageClass",
         size,
-        claim["metadata"]["name"].as_str().unwrap_or_default(),
-        requested_size(claim).unwrap_or_default(),
+        claim.name(),
+        claim.requested_size()?.0,
     ))
 }
 
 /// Returns a message if a volume is still smaller than its claim requests.
 fn expansion_in_progress(cluster: &Cluster, cache: &Cache) -> Option<String> {
     used_claims(cluster, cache).iter().find_map(|claim| {
-        let (requested, actual) = (requested_size(claim)?, capacity(claim)?.1);
-        let is_smaller = actual.bytes().ok()? < Quantity(requested.to_owned()).bytes().ok()?;
-        let name = claim["metadata"]["name"].as_str()?;
+        let (requested, actual) = (claim.requested_size()?, claim.capacity()?);
+        let is_smaller = actual.bytes().ok()? < requested.bytes().ok()?;
+        let name = claim.name();
         is_smaller.then(|| {
             format!(
-                "the volume of the claim {name} has {} of the requested {requested}; hint: see \
+                "the volume of the claim {name} has {} of the requested {}; hint: see \
                  `kubectl describe pvc {name}` for the state of the expansion",
-                actual.0
+                actual.0, requested.0
             )
         })
     })
 }
 
 /// Returns the claims of a formed cluster that lack the `klamm.io/formed` label.
-pub(super) fn claims_without_formed_label(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
+pub(super) fn claims_without_formed_label(cluster: &Cluster, cache: &Cache) -> Vec<Claim> {
     let is_formed = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
-    let lacks_label = |claim: &Rc<Value>| {
-        is_formed && claim["metadata"]["labels"][render::FORMED_LABEL].as_str().is_none()
-    };
+    let lacks_label = |claim: &Claim| is_formed && claim.label(render::FORMED_LABEL).is_none();
     cache.claims(cluster).into_iter().filter(lacks_label).collect()
 }
 
@@ -242,21 +225,17 @@ pub(super) fn orphaned_volumes_error(cluster: &Cluster, cache: &Cache) -> Option
     let uid = cluster.metadata.uid.as_deref();
     // If this Cluster already has brokers, they have taken over from the ones that left such
     // volumes.
-    let is_owned = |set: &Rc<Value>| controller_uid(set).is_none_or(|owner| Some(owner) == uid);
-    if cache.stateful_sets(cluster).iter().any(is_owned) {
+    let is_owned = |owner: &str| Some(owner) == uid;
+    if cache.stateful_sets(cluster).iter().any(|set| set.controller_uid().is_none_or(is_owned)) {
         return None;
     }
-    let is_formed = |claim: &Rc<Value>| {
-        let meta = &claim["metadata"];
-        meta["deletionTimestamp"].is_null() && !meta["labels"][render::FORMED_LABEL].is_null()
-    };
     let mut formed = cache.claims(cluster);
-    formed.retain(is_formed);
+    formed.retain(|claim| !claim.is_terminating() && claim.label(render::FORMED_LABEL).is_some());
     let used = used_claims(cluster, cache);
     if formed.is_empty() || formed.iter().any(|claim| used.contains(claim)) {
         return None;
     }
-    let names = formed.iter().filter_map(|claim| claim["metadata"]["name"].as_str());
+    let names = formed.iter().map(|claim| claim.name());
     Some(format!(
         "{} volumes hold data of an earlier Cluster of this name, but no broker in the spec would \
          use them: {}; hint: recreate this Cluster with the earlier replicas, ordinals and \
@@ -267,7 +246,7 @@ pub(super) fn orphaned_volumes_error(cluster: &Cluster, cache: &Cache) -> Option
 }
 
 /// Returns the claim of a node's pod.
-fn pod_claim(cluster: &Cluster, pod: &str, cache: &Cache) -> Option<Rc<Value>> {
-    let name = format!("data-{pod}");
-    cache.claims(cluster).into_iter().find(|it| it["metadata"]["name"] == *name)
+fn pod_claim(cluster: &Cluster, pod: &str, cache: &Cache) -> Option<Claim> {
+    let name = claim_name(pod);
+    cache.claims(cluster).into_iter().find(|it| it.name() == name)
 }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::Cluster;
-use k8s_openapi::api::core::v1::PersistentVolume;
-use kube::{Api, ResourceExt};
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use kube::Api;
+use serde_json::json;
 
+use super::super::objects::{ClaimExt as _, Object as _};
 use super::super::write::api_error;
 use super::{Kubernetes, PlatformError};
 
@@ -42,10 +43,10 @@ impl Kubernetes {
         let attempts = &self.reclaim_attempts.0;
         attempts.borrow_mut().retain(|_, it| now < it.valid_until);
         let mut claims = self.cache.borrow().claims(cluster);
-        claims.retain(|it| it["metadata"]["deletionTimestamp"].is_null());
+        claims.retain(|it| !it.is_terminating());
         let mut outcome = Ok(());
-        for claim in claims.iter().filter(|it| it["status"]["phase"] == "Bound") {
-            let Some(name) = claim["spec"]["volumeName"].as_str() else { continue };
+        for claim in claims.iter().filter(|it| it.phase() == Some("Bound")) {
+            let Some(name) = claim.volume_name() else { continue };
             let saved_claim = is_protected.then(|| manifest(claim));
             let recent = attempts
                 .borrow()
@@ -69,8 +70,11 @@ impl Kubernetes {
     }
 
     /// Deletes a claim whose data is no longer needed. Its volume follows the policy of its StorageClass.
-    pub(super) async fn delete_claim(&self, claim: &Value) -> Result<(), PlatformError> {
-        if let Some(name) = claim["spec"]["volumeName"].as_str()
+    pub(super) async fn delete_claim(
+        &self,
+        claim: &PersistentVolumeClaim,
+    ) -> Result<(), PlatformError> {
+        if let Some(name) = claim.volume_name()
             && let Err(error) = self.set_retained(claim, name, false).await
         {
             tracing::debug!(volume = name, %error, "cannot restore the reclaim policy");
@@ -80,7 +84,7 @@ impl Kubernetes {
 
     async fn set_retained(
         &self,
-        claim: &Value,
+        claim: &PersistentVolumeClaim,
         name: &str,
         is_retained: bool,
     ) -> Result<(), PlatformError> {
@@ -89,14 +93,15 @@ impl Kubernetes {
             volumes.get(name).await.map_err(|it| api_error("PersistentVolume", name, &it))?;
         // Whoever creates a claim can name any volume in it.
         let bound_uid = volume.spec.as_ref().and_then(|it| it.claim_ref.as_ref()?.uid.as_deref());
-        if bound_uid.is_none() || bound_uid != claim["metadata"]["uid"].as_str() {
+        if bound_uid.is_none() || bound_uid != claim.uid() {
             return Err(PlatformError::Failed(format!(
                 "PersistentVolume {name} is bound to another claim"
             )));
         }
         let policy =
             volume.spec.as_ref().and_then(|it| it.persistent_volume_reclaim_policy.as_deref());
-        let annotation = |key: &str| volume.annotations().get(key).map(String::as_str);
+        let annotation =
+            |key: &str| volume.metadata.annotations.as_ref()?.get(key).map(String::as_str);
         let (next, former) = match (is_retained, policy) {
             (true, None | Some("Retain")) => (policy, annotation(FORMER_POLICY)),
             (true, _) => (Some("Retain"), policy),
@@ -111,7 +116,7 @@ impl Kubernetes {
         }
         let patch = json!({
             "metadata": {
-                "resourceVersion": volume.resource_version(),
+                "resourceVersion": volume.metadata.resource_version,
                 "annotations": { FORMER_POLICY: former, SAVED_CLAIM: saved_claim },
             },
             "spec": { "persistentVolumeReclaimPolicy": next },
@@ -121,19 +126,19 @@ impl Kubernetes {
 }
 
 /// Returns a claim with the same name and labels that binds to the same volume.
-fn manifest(claim: &Value) -> String {
-    let metadata = &claim["metadata"];
-    let spec = &claim["spec"];
+fn manifest(claim: &PersistentVolumeClaim) -> String {
+    let (metadata, spec) = (&claim.metadata, claim.spec.clone().unwrap_or_default());
+    // The type would omit the fields that are `null` here, and a different text is written to every volume again.
     let manifest = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": { "namespace": metadata["namespace"], "name": metadata["name"], "labels": metadata["labels"] },
+        "metadata": { "namespace": metadata.namespace, "name": metadata.name, "labels": metadata.labels },
         "spec": {
-            "accessModes": spec["accessModes"],
-            "resources": { "requests": claim["status"]["capacity"] },
-            "storageClassName": spec["storageClassName"].as_str().unwrap_or_default(),
-            "volumeAttributesClassName": spec["volumeAttributesClassName"],
-            "volumeName": spec["volumeName"],
+            "accessModes": spec.access_modes,
+            "resources": { "requests": claim.status.as_ref().and_then(|it| it.capacity.as_ref()) },
+            "storageClassName": spec.storage_class_name.unwrap_or_default(),
+            "volumeAttributesClassName": spec.volume_attributes_class_name,
+            "volumeName": spec.volume_name,
         },
     });
     manifest.to_string()

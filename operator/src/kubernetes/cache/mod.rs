@@ -1,82 +1,27 @@
 //! The cache that the watches fill, so that a reconcile needs no reads from the API server.
 //!
-//! Kubernetes objects are stored as JSON without their managed fields, and Klamm's resources as
-//! typed values. A resource that fails to deserialize is recorded and skipped, so that it does not
-//! block the others.
+//! Each object is parsed once, when it arrives. One that cannot be parsed does not block the others:
+//! a resource is skipped, and a managed object holds up only changes to its own Cluster's pods
+//! ([`Cache::check_readable`]).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crds::cluster::VolumePolicy;
 use crds::{Cluster, Key, Kind, Resource};
-use serde_json::Value;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::core::DynamicObject;
+use serde_json::{Value, json};
 
-use super::{render, subset};
+use super::objects::{Object, PodExt as _};
+use super::{PlatformError, render, subset};
 use crate::platform::Resources;
 
-/// A kind that the operator watches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum WatchedKind {
-    Resource(Kind),
-    StatefulSet,
-    Deployment,
-    Pod,
-    Claim,
-    Service,
-    ConfigMap,
-    DisruptionBudget,
-    NetworkPolicy,
-    Ingress,
-    TlsRoute,
-}
+mod kinds;
 
-impl WatchedKind {
-    /// All watched kinds, in the order of their initial list.
-    pub(super) fn all() -> impl Iterator<Item = Self> {
-        let owned = [
-            Self::Ingress,
-            Self::TlsRoute,
-            Self::StatefulSet,
-            Self::Deployment,
-            Self::Pod,
-            Self::Claim,
-            Self::Service,
-            Self::ConfigMap,
-            Self::DisruptionBudget,
-            Self::NetworkPolicy,
-        ];
-        owned.into_iter().chain(Kind::ALL.map(Self::Resource))
-    }
-
-    /// Returns the API group, version, kind and plural name.
-    pub(super) fn api_names(self) -> (&'static str, &'static str, &'static str, &'static str) {
-        match self {
-            Self::Resource(kind) => (crds::GROUP, crds::VERSION, kind.as_str(), kind.plural()),
-            Self::StatefulSet => ("apps", "v1", "StatefulSet", "statefulsets"),
-            Self::Deployment => ("apps", "v1", "Deployment", "deployments"),
-            Self::Pod => ("", "v1", "Pod", "pods"),
-            Self::Claim => ("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims"),
-            Self::Service => ("", "v1", "Service", "services"),
-            Self::ConfigMap => ("", "v1", "ConfigMap", "configmaps"),
-            Self::DisruptionBudget => {
-                ("policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets")
-            }
-            Self::NetworkPolicy => ("networking.k8s.io", "v1", "NetworkPolicy", "networkpolicies"),
-            Self::Ingress => ("networking.k8s.io", "v1", "Ingress", "ingresses"),
-            Self::TlsRoute => ("gateway.networking.k8s.io", "v1", "TLSRoute", "tlsroutes"),
-        }
-    }
-
-    /// Returns the Klamm resource kind; `None` for Kubernetes' own kinds.
-    pub(super) fn resource_kind(self) -> Option<Kind> {
-        if let Self::Resource(kind) = self { Some(kind) } else { None }
-    }
-
-    fn from_kind(kind: &str) -> Option<Self> {
-        Self::all().find(|it| it.api_names().2 == kind)
-    }
-}
+pub(super) use kinds::WatchedKind;
+use kinds::{Cached, Typed};
 
 /// An object's namespace and name.
 type NamespacedName = (String, String);
@@ -84,20 +29,28 @@ type NamespacedName = (String, String);
 /// The objects that the watches have delivered.
 #[derive(Default)]
 pub(super) struct Cache {
-    objects: BTreeMap<WatchedKind, BTreeMap<NamespacedName, Rc<Value>>>,
+    objects: BTreeMap<WatchedKind, BTreeMap<NamespacedName, Rc<Cached>>>,
     /// The same objects indexed by Cluster, so that the cost of a reconcile does not grow with the
     /// number of Clusters.
-    by_cluster: BTreeMap<Key, BTreeMap<(WatchedKind, NamespacedName), Rc<Value>>>,
+    by_cluster: BTreeMap<Key, BTreeMap<(WatchedKind, NamespacedName), Rc<Cached>>>,
     resources: Rc<Resources>,
     /// The resources that failed to deserialize, with the error.
     malformed: BTreeMap<Key, String>,
-    /// The last [`applied_state`] of each object that the operator applied.
-    last_applied: BTreeMap<(WatchedKind, NamespacedName), [Value; 2]>,
+    last_applied: BTreeMap<(WatchedKind, NamespacedName), Applied>,
 }
 
-/// Returns an object's rendered hash, paired with its resource version.
-fn applied_state(object: &Value, version: Value) -> [Value; 2] {
-    [object["metadata"]["annotations"][render::RENDERED_ANNOTATION].clone(), version]
+/// What the operator last applied to an object.
+#[derive(PartialEq, Eq)]
+struct Applied {
+    rendered_hash: Option<String>,
+    /// The resource version that resulted.
+    version: Option<String>,
+}
+
+impl Applied {
+    fn new(desired: &DynamicObject, version: Option<String>) -> Self {
+        Self { rendered_hash: desired.rendered_hash().map(str::to_owned), version }
+    }
 }
 
 /// The reconciles that a watch event triggers.
@@ -127,53 +80,43 @@ impl Cache {
     }
 
     /// Stores a new or changed object from a watch.
-    pub(super) fn on_applied(&mut self, watched: WatchedKind, object: Value) -> Trigger {
-        let Some(name) = namespaced_name(&object) else { return Trigger::Nothing };
-        match watched.resource_kind() {
-            Some(kind) => self.on_resource_applied(kind, name, object),
-            None => {
-                let Some(cluster) = owning_cluster(&object) else {
-                    return self.on_console_pod(watched, name, object);
-                };
-                let (old, object) = (self.remove_object(watched, &name), Rc::new(object));
-                let owned = self.by_cluster.entry(cluster.clone()).or_default();
-                owned.insert((watched, name.clone()), Rc::clone(&object));
-                self.objects.entry(watched).or_default().insert(name, Rc::clone(&object));
-                match old {
-                    Some(old) if old == object => Trigger::Nothing,
-                    // A change in readiness wakes all resources that wait for the brokers.
-                    old if watched == WatchedKind::Pod
-                        && old.as_deref().map(is_ready) != Some(is_ready(&object)) =>
-                    {
-                        Trigger::All { cluster }
-                    }
-                    _ => Trigger::Resources { keys: vec![cluster.clone()], cluster },
-                }
+    pub(super) fn on_applied(&mut self, watched: WatchedKind, object: DynamicObject) -> Trigger {
+        let name = namespaced_name(&object);
+        if let Some(kind) = watched.resource_kind() {
+            return self.on_resource_applied(kind, name, json!(object));
+        }
+        let owner = object.owning_cluster();
+        let Some(cluster) = owner.clone().or_else(|| console_cluster(&object)) else {
+            return Trigger::Nothing;
+        };
+        let (old, new) =
+            (self.remove_object(watched, &name), Rc::new(Cached::new(watched, object)));
+        self.objects.entry(watched).or_default().insert(name.clone(), Rc::clone(&new));
+        // A console's pod is not among its Cluster's objects, where it would count as a broker.
+        if let Some(owner) = owner {
+            self.by_cluster.entry(owner).or_default().insert((watched, name), Rc::clone(&new));
+            // A change in readiness wakes all resources that wait for the brokers.
+            let is_ready = |it: &Cached| it.typed::<Pod>().map(|pod| pod.is_ready());
+            if old.as_deref().and_then(is_ready) != is_ready(&new) {
+                return Trigger::All { cluster };
+            }
+            if old.is_some_and(|old| old.dynamic == new.dynamic) {
+                return Trigger::Nothing;
             }
         }
-    }
-
-    /// Stores a console's pod. It is not among its Cluster's objects, where it would count as a broker.
-    fn on_console_pod(
-        &mut self,
-        watched: WatchedKind,
-        name: NamespacedName,
-        pod: Value,
-    ) -> Trigger {
-        let Some(cluster) = console_cluster(&pod) else { return Trigger::Nothing };
-        self.remove_object(watched, &name);
-        self.objects.entry(watched).or_default().insert(name, Rc::new(pod));
         Trigger::Resources { keys: vec![cluster.clone()], cluster }
     }
 
     /// Returns the pods of a Cluster's console.
-    pub(super) fn console_pods(&self, cluster: &Key) -> Vec<Rc<Value>> {
+    pub(super) fn console_pods(&self, cluster: &Key) -> Vec<Rc<Pod>> {
         // Their names start with `NAME-console-`, and a dot sorts directly after a hyphen.
         let bound =
             |last: char| (cluster.namespace.clone(), format!("{}-console{last}", cluster.name));
         let pods = self.objects.get(&WatchedKind::Pod).into_iter();
-        let pods = pods.flat_map(|all| all.range(bound('-')..bound('.'))).map(|(_, pod)| pod);
-        pods.filter(|pod| console_cluster(pod).as_ref() == Some(cluster)).cloned().collect()
+        let pods = pods
+            .flat_map(|all| all.range(bound('-')..bound('.')))
+            .filter_map(|(_, pod)| pod.typed::<Pod>());
+        pods.filter(|pod| console_cluster(&**pod).as_ref() == Some(cluster)).collect()
     }
 
     fn on_resource_applied(
@@ -210,9 +153,8 @@ impl Cache {
     }
 
     /// Removes an object that a watch reported as deleted.
-    pub(super) fn on_deleted(&mut self, watched: WatchedKind, object: &Value) -> Trigger {
-        let Some(name) = namespaced_name(object) else { return Trigger::Nothing };
-        self.remove(watched, &name)
+    pub(super) fn on_deleted(&mut self, watched: WatchedKind, object: &DynamicObject) -> Trigger {
+        self.remove(watched, &namespaced_name(object))
     }
 
     fn remove(&mut self, watched: WatchedKind, name: &NamespacedName) -> Trigger {
@@ -233,16 +175,16 @@ impl Cache {
             return Trigger::Resources { cluster, keys };
         }
         self.last_applied.remove(&(watched, name.clone()));
-        match self.remove_object(watched, name).and_then(|old| owning_cluster(&old)) {
+        match self.remove_object(watched, name).and_then(|old| old.dynamic.owning_cluster()) {
             Some(cluster) => Trigger::Resources { keys: vec![cluster.clone()], cluster },
             None => Trigger::Nothing,
         }
     }
 
     /// Removes an object that is not a Klamm resource.
-    fn remove_object(&mut self, watched: WatchedKind, name: &NamespacedName) -> Option<Rc<Value>> {
+    fn remove_object(&mut self, watched: WatchedKind, name: &NamespacedName) -> Option<Rc<Cached>> {
         let old = self.objects.get_mut(&watched)?.remove(name)?;
-        if let Entry::Occupied(mut owned) = self.by_cluster.entry(owning_cluster(&old)?) {
+        if let Entry::Occupied(mut owned) = self.by_cluster.entry(old.dynamic.owning_cluster()?) {
             owned.get_mut().remove(&(watched, name.clone()));
             if owned.get().is_empty() {
                 owned.remove();
@@ -273,122 +215,88 @@ impl Cache {
         deleted.map(|name| self.remove(watched, &name)).collect()
     }
 
-    /// Returns the cached object with the same kind, namespace and name as `desired`.
-    pub(super) fn object(&self, desired: &Value) -> Option<Rc<Value>> {
-        let (watched, name) = object_key(desired)?;
-        self.objects.get(&watched)?.get(&name).cloned()
+    /// Returns the object of this type, namespace and name.
+    pub(super) fn get<T: Typed>(&self, namespace: &str, name: &str) -> Option<Rc<T>> {
+        self.objects.get(&T::WATCHED)?.get(&(namespace.to_owned(), name.to_owned()))?.typed()
+    }
+
+    /// Returns the objects of this type that belong to a Cluster or Connect, sorted by name.
+    pub(super) fn list<T: Typed>(&self, owner: &Key) -> Vec<Rc<T>> {
+        self.owned(T::WATCHED, owner).filter_map(Cached::typed).collect()
+    }
+
+    /// Like [`Self::list`] for any kind. It includes objects that cannot be parsed.
+    pub(super) fn list_dynamic(&self, watched: WatchedKind, owner: &Key) -> Vec<Rc<DynamicObject>> {
+        self.owned(watched, owner).map(|it| Rc::clone(&it.dynamic)).collect()
+    }
+
+    fn owned(&self, watched: WatchedKind, owner: &Key) -> impl Iterator<Item = &Cached> {
+        let owned = self.by_cluster.get(owner).into_iter().flatten();
+        owned.filter(move |((kind, _), _)| *kind == watched).map(|(_, it)| &**it)
+    }
+
+    /// Fails if an object of a Cluster or Connect cannot be parsed. [`Self::list`] then leaves it
+    /// out, and no decision may take that for its absence.
+    pub(super) fn check_readable(&self, owner: &Key) -> Result<(), PlatformError> {
+        let mut owned = self.by_cluster.get(owner).into_iter().flat_map(BTreeMap::values);
+        owned
+            .find_map(|it| it.parse_error())
+            .map_or(Ok(()), |error| Err(PlatformError::Failed(error.to_owned())))
+    }
+
+    pub(super) fn stateful_sets(&self, cluster: &Cluster) -> Vec<Rc<StatefulSet>> {
+        self.list(&cluster_key(cluster))
+    }
+
+    /// Returns the pods of a Cluster's brokers and controllers.
+    pub(super) fn pods(&self, cluster: &Cluster) -> Vec<Rc<Pod>> {
+        self.list(&cluster_key(cluster))
+    }
+
+    pub(super) fn claims(&self, cluster: &Cluster) -> Vec<Rc<PersistentVolumeClaim>> {
+        self.list(&cluster_key(cluster))
+    }
+
+    /// Returns the cached object with the same kind, namespace and name, with all of its fields.
+    pub(super) fn live(&self, object: &dyn Object) -> Option<Rc<DynamicObject>> {
+        let (watched, name) = object_key(object)?;
+        Some(Rc::clone(&self.objects.get(&watched)?.get(&name)?.dynamic))
     }
 
     /// Records the resource version that the API server returned for an applied object.
-    pub(super) fn record_apply(&mut self, object: &Value, version: Option<String>) {
+    pub(super) fn record_apply(&mut self, object: &DynamicObject, version: Option<String>) {
         if let Some(key) = object_key(object) {
-            self.last_applied.insert(key, applied_state(object, version.into()));
+            self.last_applied.insert(key, Applied::new(object, version));
         }
     }
 
     /// Whether the live object matches `desired`, or is unchanged since `desired` was applied. A
     /// mutating webhook that replaced a value would do so again on every apply.
-    pub(super) fn is_in_sync(&self, desired: &Value) -> bool {
-        let (Some(live), Some(key)) = (self.object(desired), object_key(desired)) else {
+    pub(super) fn is_in_sync(&self, desired: &DynamicObject) -> bool {
+        let (Some(live), Some(key)) = (self.live(desired), object_key(desired)) else {
             return false;
         };
         let is_last_applied = || {
-            let version = live["metadata"]["resourceVersion"].clone();
-            self.last_applied.get(&key) == Some(&applied_state(desired, version))
+            let version = live.metadata.resource_version.clone();
+            self.last_applied.get(&key) == Some(&Applied::new(desired, version))
         };
         // An added field changes what a NetworkPolicy means.
-        let is_edited = key.0 == WatchedKind::NetworkPolicy && desired["spec"] != live["spec"];
-        (subset::is_subset(desired, &live) && !is_edited) || is_last_applied()
+        let is_edited =
+            key.0 == WatchedKind::NetworkPolicy && desired.data["spec"] != live.data["spec"];
+        (subset::is_applied(desired, &live) && !is_edited) || is_last_applied()
     }
 
     /// Whether the operator has applied a newer version of `live` than the watch has delivered.
-    pub(super) fn awaits_watch(&self, live: &Value) -> bool {
-        let number = |version: &Value| version.as_str().and_then(|it| it.parse::<u64>().ok());
+    pub(super) fn awaits_watch(&self, live: &dyn Object) -> bool {
+        let number =
+            |version: &Option<String>| version.as_ref().and_then(|it| it.parse::<u64>().ok());
         let applied = object_key(live).and_then(|key| self.last_applied.get(&key));
-        applied.is_some_and(|[_, version]| {
-            number(version) > number(&live["metadata"]["resourceVersion"])
-        })
-    }
-
-    /// Returns a Cluster's objects of this kind, sorted by name.
-    pub(super) fn cluster_objects(&self, watched: WatchedKind, cluster: &Key) -> Vec<Rc<Value>> {
-        let owned = self.by_cluster.get(cluster).into_iter().flatten();
-        owned.filter(|((kind, _), _)| *kind == watched).map(|(_, it)| Rc::clone(it)).collect()
-    }
-
-    /// Returns the objects that the Cluster owns but that are no longer rendered.
-    pub(super) fn obsolete_objects(
-        &self,
-        cluster: &Cluster,
-        rendered: &render::Rendered,
-    ) -> Vec<Rc<Value>> {
-        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-        let kinds = [
-            WatchedKind::Deployment,
-            WatchedKind::Service,
-            WatchedKind::ConfigMap,
-            WatchedKind::DisruptionBudget,
-            WatchedKind::NetworkPolicy,
-            WatchedKind::Ingress,
-            WatchedKind::TlsRoute,
-        ];
-        let objects = kinds.into_iter().flat_map(|watched| self.cluster_objects(watched, &key));
-        let is_rendered = |live: &Rc<Value>| {
-            rendered.objects.iter().any(|it| {
-                it["kind"] == live["kind"] && it["metadata"]["name"] == live["metadata"]["name"]
-            })
-        };
-        let is_owned = |live: &Rc<Value>| {
-            let owners = live["metadata"]["ownerReferences"].as_array();
-            let uid = cluster.metadata.uid.as_deref();
-            owners.into_iter().flatten().any(|owner| owner["uid"].as_str() == uid)
-        };
-        // The StatefulSet of a removed pool is obsolete once it has no pods and no volumes left to
-        // delete. One without the pool annotation may have been hibernated by an older operator, so
-        // it is kept.
-        let is_empty = |set: &Rc<Value>| {
-            let annotations = &set["metadata"]["annotations"];
-            if annotations[render::POOL_ANNOTATION].is_null()
-                || !annotations[render::HIBERNATED_ANNOTATION].is_null()
-            {
-                return false;
-            }
-            let pool = &set["spec"]["selector"]["matchLabels"][render::POOL_LABEL];
-            let is_in_pool = |it: &Rc<Value>| it["metadata"]["labels"][render::POOL_LABEL] == *pool;
-            let is_retained = cluster.spec.storage.on_scale_down == VolumePolicy::Retain;
-            set["spec"]["replicas"] == 0
-                && (is_retained || !self.claims(cluster).iter().any(is_in_pool))
-        };
-        let sets = self.stateful_sets(cluster).into_iter().filter(is_empty);
-        // If rendering was incomplete, a missing object is not obsolete.
-        objects
-            .chain(sets)
-            .filter(|live| rendered.is_complete && is_owned(live) && !is_rendered(live))
-            .collect()
-    }
-
-    /// Returns the Cluster's StatefulSets.
-    pub(super) fn stateful_sets(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
-        self.cluster_objects(
-            WatchedKind::StatefulSet,
-            &crds::resource::key(Kind::Cluster, &cluster.metadata),
-        )
-    }
-
-    /// Returns the Cluster's PersistentVolumeClaims.
-    pub(super) fn claims(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
-        self.cluster_objects(
-            WatchedKind::Claim,
-            &crds::resource::key(Kind::Cluster, &cluster.metadata),
-        )
+        applied.is_some_and(|it| number(&it.version) > number(&live.metadata().resource_version))
     }
 }
 
-/// Whether a pod is ready.
-pub(super) fn is_ready(pod: &Value) -> bool {
-    let conditions = pod["status"]["conditions"].as_array();
-    let mut conditions = conditions.into_iter().flatten();
-    conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
+pub(super) fn cluster_key(cluster: &Cluster) -> Key {
+    crds::resource::key(Kind::Cluster, &cluster.metadata)
 }
 
 /// Whether an update changes more than the status.
@@ -409,31 +317,18 @@ fn version(resource: &Resource) -> u64 {
     version.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
-pub(super) fn namespaced_name(object: &Value) -> Option<NamespacedName> {
-    let meta = &object["metadata"];
-    Some((meta["namespace"].as_str()?.to_owned(), meta["name"].as_str()?.to_owned()))
+pub(super) fn namespaced_name(object: &dyn Object) -> NamespacedName {
+    (object.namespace().to_owned(), object.name().to_owned())
 }
 
-fn object_key(object: &Value) -> Option<(WatchedKind, NamespacedName)> {
-    Some((WatchedKind::from_kind(object["kind"].as_str()?)?, namespaced_name(object)?))
-}
-
-/// Returns the key of the Cluster or Connect that a managed object belongs to, from its labels.
-pub(super) fn owning_cluster(object: &Value) -> Option<Key> {
-    let meta = &object["metadata"];
-    let labels =
-        [(Kind::Cluster, render::CLUSTER_LABEL), (Kind::Connect, crds::connect::CONNECT_LABEL)];
-    let (kind, name) = labels
-        .into_iter()
-        .find_map(|(kind, label)| Some((kind, meta["labels"][label].as_str()?)))?;
-    Some(Key { kind, namespace: meta["namespace"].as_str()?.to_owned(), name: name.to_owned() })
+fn object_key(object: &dyn Object) -> Option<(WatchedKind, NamespacedName)> {
+    Some((WatchedKind::from_kind(object.kind())?, namespaced_name(object)))
 }
 
 /// Returns the key of the Cluster whose console runs in a pod.
-fn console_cluster(pod: &Value) -> Option<Key> {
-    let meta = &pod["metadata"];
-    let name = meta["labels"][render::CONSOLE_LABEL].as_str()?.to_owned();
-    Some(Key { kind: Kind::Cluster, namespace: meta["namespace"].as_str()?.to_owned(), name })
+fn console_cluster(pod: &dyn Object) -> Option<Key> {
+    let name = pod.label(render::CONSOLE_LABEL)?.to_owned();
+    Some(Key { kind: Kind::Cluster, namespace: pod.namespace().to_owned(), name })
 }
 
 fn parse_resource(kind: Kind, mut object: Value) -> Result<Resource, String> {
@@ -446,12 +341,11 @@ fn parse_resource(kind: Kind, mut object: Value) -> Result<Resource, String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::cluster::render::manifest::manifest;
 
-    fn topic(version: &str, generation: i64, status: &Value) -> Value {
-        json!({
+    fn topic(version: &str, generation: i64, status: &Value) -> DynamicObject {
+        manifest(&json!({
             "apiVersion": crds::API_VERSION,
             "kind": "Topic",
             "metadata": {
@@ -460,16 +354,16 @@ mod tests {
             },
             "spec": { "clusterRef": { "name": "demo" }, "partitions": generation },
             "status": status,
-        })
+        }))
     }
 
-    fn pod(is_ready: bool) -> Value {
+    fn pod(is_ready: bool) -> DynamicObject {
         let status = if is_ready { "True" } else { "False" };
-        json!({
+        manifest(&json!({
             "kind": "Pod",
             "metadata": { "name": "demo-0", "namespace": "shop", "labels": { render::CLUSTER_LABEL: "demo" } },
             "status": { "conditions": [{ "type": "Ready", "status": status }] },
-        })
+        }))
     }
 
     #[test]
@@ -518,8 +412,8 @@ mod tests {
     fn deleting_a_topic_triggers_only_conflicting_topics() {
         let topic_named = |name: &str, topic_name: &str| {
             let mut topic = topic("1", 1, &json!({}));
-            topic["metadata"]["name"] = json!(name);
-            topic["spec"]["topicName"] = json!(topic_name);
+            topic.metadata.name = Some(name.to_owned());
+            topic.data["spec"]["topicName"] = json!(topic_name);
             topic
         };
         let mut cache = Cache::default();
@@ -537,14 +431,13 @@ mod tests {
     fn object_is_indexed_by_its_current_cluster_label() {
         let key =
             |name: &str| Key { kind: Kind::Cluster, namespace: "shop".into(), name: name.into() };
-        let counts = |cache: &Cache| {
-            ["demo", "other"].map(|it| cache.cluster_objects(WatchedKind::Pod, &key(it)).len())
-        };
+        let counts = |cache: &Cache| ["demo", "other"].map(|it| cache.list::<Pod>(&key(it)).len());
         let (mut cache, mut relabeled) = (Cache::default(), pod(true));
         cache.on_applied(WatchedKind::Pod, pod(true));
         assert_eq!(counts(&cache), [1, 0]);
-        assert!(cache.cluster_objects(WatchedKind::Claim, &key("demo")).is_empty());
-        relabeled["metadata"]["labels"][render::CLUSTER_LABEL] = json!("other");
+        assert!(cache.list::<PersistentVolumeClaim>(&key("demo")).is_empty());
+        relabeled.metadata.labels =
+            Some([(render::CLUSTER_LABEL.to_owned(), "other".to_owned())].into());
         cache.on_applied(WatchedKind::Pod, relabeled.clone());
         assert_eq!(counts(&cache), [0, 1]);
         cache.on_deleted(WatchedKind::Pod, &relabeled);
@@ -555,7 +448,7 @@ mod tests {
     fn malformed_resource_is_skipped() {
         let mut cache = Cache::default();
         let mut malformed = topic("1", 1, &json!({}));
-        malformed["spec"]["partitions"] = json!("many");
+        malformed.data["spec"]["partitions"] = json!("many");
         assert_eq!(
             cache.on_applied(WatchedKind::Resource(Kind::Topic), malformed),
             Trigger::Nothing

@@ -1,0 +1,145 @@
+//! Compares a Cluster's objects with those that it renders. `apply.rs` changes them.
+
+use crds::Cluster;
+use kube::core::DynamicObject;
+
+use super::cache::cluster_key;
+use super::objects::StatefulSetExt as _;
+use super::{Kubernetes, diagnosis, node_addresses, rejected, volumes};
+use crate::cluster::render;
+use crate::platform::{BrokerFailure, RunningBrokers};
+
+pub(super) mod addresses;
+mod apply;
+mod inputs;
+mod ordinals;
+mod running;
+
+pub(super) use inputs::{has_no_workload, image};
+pub(super) use ordinals::effective_cluster;
+
+impl Kubernetes {
+    /// Returns the Cluster's rendered objects, and those of them that differ from the live state.
+    fn desired_objects(&self, cluster: &Cluster) -> (render::Rendered, Vec<DynamicObject>) {
+        let inputs = self.render_inputs(cluster);
+        let cache = self.cache.borrow();
+        let rendered = render::render(&effective_cluster(cluster, &cache), &inputs);
+        let out_of_sync =
+            rendered.objects.iter().filter(|it| !cache.is_in_sync(it)).cloned().collect();
+        (rendered, out_of_sync)
+    }
+
+    /// Returns the part of the spec that can be applied now, and the reason why the rest cannot.
+    /// Fails if nothing can be applied.
+    pub(super) fn feasible_cluster(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<(Cluster, Option<BrokerFailure>), String> {
+        if let Some(message) = name_error(cluster) {
+            return Err(message);
+        }
+        let cache = self.cache.borrow();
+        if let Some(message) = volumes::orphaned_volumes_error(cluster, &cache) {
+            return Err(message);
+        }
+        let (feasible, wait_reason) = ordinals::without_conflicting_pools(cluster, &cache)?;
+        let (mut feasible, gap) = ordinals::without_gaps(&feasible, &cache);
+        if cluster.spec.hibernated
+            && let Some(message) = volumes::hibernation_error(cluster, &cache)
+        {
+            feasible.spec.hibernated = false;
+            return Ok((feasible, Some(BrokerFailure::VolumeUnavailable(message))));
+        }
+        Ok((
+            feasible,
+            gap.map(BrokerFailure::InvalidSpec).or(wait_reason.map(BrokerFailure::Draining)),
+        ))
+    }
+
+    pub(super) fn observe_brokers(&self, cluster: &Cluster) -> Option<RunningBrokers> {
+        // Unsynced brokers get no step but `run_brokers`, which fails with the same error.
+        if let Err(error) = self.cache.borrow().check_readable(&cluster_key(cluster)) {
+            let failure = Some(BrokerFailure::Starting(error.to_string()));
+            return Some(RunningBrokers { failure, ..RunningBrokers::default() });
+        }
+        let (cluster, spec_failure) = match self.feasible_cluster(cluster) {
+            Ok(feasible) => feasible,
+            Err(message) => {
+                let failure = Some(BrokerFailure::InvalidSpec(message));
+                return Some(RunningBrokers {
+                    is_synced: true,
+                    failure,
+                    ..RunningBrokers::default()
+                });
+            }
+        };
+        let cluster = &cluster;
+        let (rendered, out_of_sync) = self.desired_objects(cluster);
+        let cache = self.cache.borrow();
+        let obsolete = apply::obsolete_objects(cluster, &rendered, &cache);
+        let unmarked = volumes::claims_without_formed_label(cluster, &cache);
+        let effective = effective_cluster(cluster, &cache);
+        let blocked = pending_addresses(&rendered)
+            .filter(|_| !rendered.is_complete)
+            .map(|it| it + "; changes to the brokers wait for it");
+        let wait_reason = self.render_inputs(cluster).blocked.or(blocked);
+        let rejected = out_of_sync
+            .iter()
+            .filter(|it| !rejected::is_console(it))
+            .find_map(|it| self.rejected.failure(it));
+        let mut running = match (
+            running::running_brokers(&effective, &cluster.spec, &cache, self.world.clock.wall_ms()),
+            &wait_reason,
+        ) {
+            (None, None) => return None,
+            (running, _) => running.unwrap_or_default(),
+        };
+        let image = cluster.spec.image.clone().or_else(|| image(cluster, &cache));
+        running.newer_image = image.filter(|it| *it != self.image).map(|_| self.image.clone());
+        running.console = diagnosis::console::state(
+            cluster,
+            &out_of_sync,
+            &self.rejected,
+            &cache,
+            self.world.clock.wall_ms(),
+        );
+        running.pending_expansion = volumes::pending_expansion(&effective, &cache);
+        running.pending_listener =
+            pending_addresses(&rendered).or_else(|| addresses::unaccepted_route(cluster, &cache));
+        running.failure = running
+            .failure
+            .or(rejected)
+            .or(wait_reason.map(BrokerFailure::Starting))
+            .or(spec_failure);
+        running.is_synced =
+            !out_of_sync.iter().any(|it| self.rejected.is_due(it, self.world.clock.tick()))
+                && volumes::unlabeled_claims(cluster, &cache).is_empty()
+                && cache.stateful_sets(cluster).iter().all(|set| set.is_observed())
+                && volumes::unwatched_claims(cluster, &cache).is_empty()
+                && obsolete.is_empty()
+                && unmarked.is_empty()
+                && node_addresses::unresolved(cluster, &cache).is_empty()
+                && self.claims_to_expand(cluster).is_empty();
+        Some(running)
+    }
+}
+
+/// Returns a message about external addresses that are not assigned yet, if any.
+fn pending_addresses(rendered: &render::Rendered) -> Option<String> {
+    let names = rendered.pending_listeners.join(", ");
+    (!names.is_empty())
+        .then(|| format!("waiting for Kubernetes to assign an address to listener {names}"))
+}
+
+/// Returns an error message if the Cluster's name cannot be used for its objects.
+fn name_error(cluster: &Cluster) -> Option<String> {
+    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let is_label = name.len() <= render::MAX_NAME_LEN && !name.contains('.');
+    (!is_label).then(|| {
+        format!(
+            "the name {name} cannot be used for pods: it must have at most {} letters, digits and \
+             hyphens, and no dot; hint: create a Cluster with another name",
+            render::MAX_NAME_LEN
+        )
+    })
+}

@@ -1,0 +1,128 @@
+//! Reconciles the declared pools and ordinals with those that exist. Performs no I/O.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use crds::Cluster;
+use crds::cluster::NodePool;
+use k8s_openapi::api::apps::v1::StatefulSet;
+
+use crate::cluster::render;
+use crate::kubernetes::cache::Cache;
+use crate::kubernetes::objects::{Object as _, StatefulSetExt as _};
+
+/// Returns the Cluster extended with existing nodes and pools that are no longer in the spec. They
+/// must keep running until they are drained, or their data would be lost.
+pub(in crate::kubernetes) fn effective_cluster(cluster: &Cluster, cache: &Cache) -> Cluster {
+    let sets = cache.stateful_sets(cluster);
+    let mut effective =
+        map_ordinals(cluster, |set, declared| match existing_ordinals(&sets, set) {
+            Some(existing) => declared.start.min(existing.start)..declared.end.max(existing.end),
+            None => declared,
+        });
+    if !effective.spec.node_pools.is_empty() {
+        effective.spec.node_pools.extend(undeclared_pools(cluster, &sets));
+    }
+    effective
+}
+
+/// Reverts declared ordinal ranges that would leave a gap to the existing pods. Returns the
+/// resulting Cluster, and a message if there was a gap.
+pub(in crate::kubernetes) fn without_gaps(
+    cluster: &Cluster,
+    cache: &Cache,
+) -> (Cluster, Option<String>) {
+    let sets = cache.stateful_sets(cluster);
+    let mut gap = None;
+    let feasible = map_ordinals(cluster, |set, declared| match existing_ordinals(&sets, set) {
+        Some(existing) if declared.start > existing.end || declared.end < existing.start => {
+            let min_start = (existing.start - (declared.end - declared.start)).max(0);
+            gap = Some(format!(
+                "ordinals.start: {} would leave a gap, because the pods of {set} have the \
+                 ordinals {} to {}; hint: use {min_start} to {}",
+                declared.start,
+                existing.start,
+                existing.end - 1,
+                existing.end
+            ));
+            existing
+        }
+        Some(_) | None => declared,
+    });
+    (feasible, gap)
+}
+
+/// Returns the Cluster with changed ordinals. `map` receives each StatefulSet's name and its
+/// declared ordinals.
+fn map_ordinals(cluster: &Cluster, mut map: impl FnMut(&str, Range<i32>) -> Range<i32>) -> Cluster {
+    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let mut changed = cluster.clone();
+    if changed.spec.node_pools.is_empty() {
+        changed.spec.set_pods(&map(name, cluster.spec.pods()));
+    }
+    for pool in &mut changed.spec.node_pools {
+        pool.set_pods(&map(&format!("{name}-{}", pool.name), pool.pods()));
+    }
+    changed
+}
+
+/// Returns the ordinals of the StatefulSet with this name, if it has any pods.
+fn existing_ordinals(sets: &[Rc<StatefulSet>], name: &str) -> Option<Range<i32>> {
+    let set = sets.iter().find(|it| it.name() == name)?;
+    Some(set.ordinals()).filter(|it| !it.is_empty())
+}
+
+/// Returns the pool recorded on a StatefulSet, with its current ordinals.
+fn recorded_pool(set: &StatefulSet) -> Option<NodePool> {
+    let annotation = set.annotation(render::POOL_ANNOTATION)?;
+    let mut pool: NodePool = serde_json::from_str(annotation).ok()?;
+    pool.set_pods(&set.ordinals());
+    Some(pool)
+}
+
+/// Returns the pools that were removed from the spec, with the nodes that they still have.
+fn undeclared_pools(cluster: &Cluster, sets: &[Rc<StatefulSet>]) -> Vec<NodePool> {
+    let is_declared =
+        |pool: &NodePool| cluster.spec.node_pools.iter().any(|it| it.name == pool.name);
+    sets.iter().filter_map(|set| recorded_pool(set)).filter(|pool| !is_declared(pool)).collect()
+}
+
+/// Returns the Cluster without new pools whose name or IDs conflict with leaving nodes, and a
+/// message about what those pools wait for.
+///
+/// # Errors
+/// If no other pool is declared. The old nodes could then never be drained.
+pub(in crate::kubernetes) fn without_conflicting_pools(
+    cluster: &Cluster,
+    cache: &Cache,
+) -> Result<(Cluster, Option<String>), String> {
+    let sets = cache.stateful_sets(cluster);
+    let existing_pools: Vec<NodePool> =
+        sets.iter().filter_map(|set| recorded_pool(set)).filter(|pool| pool.replicas > 0).collect();
+    let find_conflict = |new: &NodePool| {
+        existing_pools.iter().find(|old| {
+            let (has_name, has_id) = (old.name == new.name, old.first_id == new.first_id);
+            let ids_overlap = old.first_id.abs_diff(new.first_id) < 100;
+            // A pool's roles and IDs are immutable, even if it is removed and added again.
+            (has_name || ids_overlap) && !(has_name && has_id && old.roles == new.roles)
+        })
+    };
+    let mut feasible = cluster.clone();
+    let mut wait_reason = None;
+    feasible.spec.node_pools.retain(|new| {
+        let Some(old) = find_conflict(new) else { return true };
+        wait_reason = Some(format!(
+            "the pool {} is waiting for {} nodes with the same ids or pool name to be removed: \
+             they belong to the former pool {} with firstId {}",
+            new.name, old.replicas, old.name, old.first_id
+        ));
+        false
+    });
+    match wait_reason {
+        Some(wait_reason) if feasible.spec.node_pools.is_empty() => Err(format!(
+            "{wait_reason}; no other pool can take over their data; hint: add a pool with a different \
+             name and firstId"
+        )),
+        wait_reason => Ok((feasible, wait_reason)),
+    }
+}
