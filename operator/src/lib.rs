@@ -1,7 +1,7 @@
 //! The operator: reconciles brokers with the declared resources.
 //!
 //! Each resource kind has a module with the same four stages. `observe.rs` reads the current state
-//! into plain data, through [`kafka::Admin`] and [`platform::Platform`]. `plan.rs` is pure and
+//! into plain data, through [`client::Admin`] and [`platform::Platform`]. `plan.rs` is pure and
 //! computes the steps. `apply.rs` executes the steps in order; each is idempotent. `status.rs` is
 //! pure and computes the resource's status.
 //!
@@ -34,7 +34,7 @@ pub mod topic;
 mod topic_settings;
 mod user;
 
-pub use kafka::{Admin, AdminError};
+pub use kafka::AdminError;
 pub use now::Now;
 pub use platform::Platform;
 pub use reconcile::Reconciler;

@@ -1,7 +1,9 @@
-//! Tests of the reconcilers against a model of the brokers. They share one executable to save link
-//! time.
+//! Tests of the reconcilers against a real broker, in simulated time. They share one executable to
+//! save link time.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod groups;
-mod model;
+mod system;
 mod tenancy;
 mod topics;

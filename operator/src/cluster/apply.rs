@@ -1,10 +1,14 @@
 //! Executes the steps of a Cluster's plan against the platform and the brokers.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::Admin;
+use client::admin::{ConfigResource, DrainMode, ImpactKind, RestartCheckResult, RestartImpact};
 use crds::cluster::ClusterReason;
 use crds::{Cluster, Key, Kind};
 
 use super::{Outcome, Plan, Rejection, Step};
-use crate::kafka::{AdminError, ImpactKind, RejectionKind, RestartCheckResult, RestartImpact};
+use crate::kafka::{AdminError, RejectionKind, features, quorum, scale_down, voters};
 use crate::platform::{Event, Platform, PlatformError, RunningNode};
 
 /// The maximum number of partitions that a warning lists per kind of impact. An Event's message is
@@ -59,27 +63,22 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
             platform.restart_node(cluster, node).await?;
             warning.into_iter().for_each(|it| platform.emit(it));
         }
-        Step::ValidateConfig(settings) => {
-            match admin()?.validate_broker_config(settings.clone()).await {
-                // Unreachable brokers do not block the change, because it may be the fix that they
-                // need.
-                Ok(()) | Err(AdminError::Unreachable(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
+        Step::ValidateConfig(settings) => validate_config(&admin()?, settings).await?,
+        Step::AlterDynamicConfig(changes) => {
+            admin()?.alter_configs(&ConfigResource::Broker(None), changes, false).await?;
         }
-        Step::AlterDynamicConfig(changes) => admin()?.alter_dynamic_config(changes.clone()).await?,
-        Step::SetStorageLimit(id, bytes) => admin()?.set_storage_limit(*id, *bytes).await?,
-        Step::Drain(nodes, new_voters) => {
-            match admin()?.drain(nodes.clone(), new_voters.clone()).await? {
-                None => {}
-                Some(progress) => return Err(StepError::Draining(progress)),
-            }
+        Step::SetStorageLimit(id, bytes) => {
+            let change = [("klamm.storage.limit.bytes".to_owned(), Some(bytes.to_string()))];
+            admin()?
+                .alter_configs(&ConfigResource::Broker(Some(*id)), &change.into(), false)
+                .await?;
         }
-        Step::AddVoters(nodes) => admin()?.add_voters(nodes.clone()).await?,
+        Step::Drain(nodes, new_voters) => drain(&admin()?, nodes, new_voters).await?,
+        Step::AddVoters(nodes) => voters::add_voters(&admin()?, nodes).await?,
         Step::RemoveNode(node) => platform.remove_node(cluster, node).await?,
         Step::RemoveVolume(id) => platform.remove_volume(cluster, *id).await?,
         Step::ReplaceVolume(node) => {
-            let check = admin()?.restart_check(node.id).await?;
+            let check = admin()?.restart_check(&[node.id]).await?;
             if let Some(reason) =
                 describe_impacts(&check, |impact| impact.kind == ImpactKind::DataLoss)
             {
@@ -91,11 +90,11 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
             }
             platform.replace_volume(cluster, node).await?;
         }
-        Step::Unregister(id, epoch) => admin()?.unregister(*id, *epoch).await?,
-        Step::CancelDrain(id) => admin()?.cancel_drain(*id).await?,
-        Step::Balance => admin()?.balance().await?,
+        Step::Unregister(id, epoch) => quorum::unregister(&admin()?, *id, *epoch).await?,
+        Step::CancelDrain(id) => admin()?.drain_broker(*id, DrainMode::None).await?,
+        Step::Balance => drop(admin()?.balance(true).await?),
         Step::CheckRestart(id) => {
-            let check = admin()?.restart_check(*id).await?;
+            let check = admin()?.restart_check(&[*id]).await?;
             // A restart keeps the disk, so data loss does not apply.
             let blocks_restart =
                 |it: &RestartImpact| !it.is_accepted && it.kind != ImpactKind::DataLoss;
@@ -106,7 +105,7 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
             }
         }
         Step::CheckDataLoss(id) => {
-            let check = admin()?.restart_check(*id).await?;
+            let check = admin()?.restart_check(&[*id]).await?;
             let is_disk_loss = |it: &RestartImpact| {
                 !matches!(it.kind, ImpactKind::Unavailable | ImpactKind::UnderMinIsr)
             };
@@ -129,18 +128,51 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
                 }));
             }
         }
-        Step::AcquireLease(id) => admin()?.acquire_lease(*id).await?,
-        Step::ReleaseLease(id) => admin()?.release_lease(*id).await?,
-        Step::Finalize(level) => admin()?.finalize(*level).await?,
+        Step::AcquireLease(id) => quorum::acquire_lease(&admin()?, *id).await?,
+        Step::ReleaseLease(id) => quorum::release_lease(&admin()?, *id).await?,
+        Step::Finalize(level) => features::finalize(&admin()?, *level).await?,
     }
     Ok(())
+}
+
+/// Fails if brokers would not start with these settings.
+async fn validate_config(
+    admin: &Admin,
+    settings: &BTreeMap<String, String>,
+) -> Result<(), AdminError> {
+    let settings = Vec::from_iter(settings.clone());
+    let problems = match admin.validate_config(false, &settings).await.map_err(AdminError::from) {
+        // Unreachable brokers do not block the change, because it may be the fix that they need.
+        Err(AdminError::Unreachable(_)) => return Ok(()),
+        problems => problems?,
+    };
+    let Some(problem) = problems.first() else { return Ok(()) };
+    let message = match &problem.hint {
+        Some(hint) => format!("{}; hint: {hint}", problem.message),
+        None => problem.message.clone(),
+    };
+    Err(AdminError::rejected(RejectionKind::InvalidConfig, message))
+}
+
+/// Drains the `leaving` brokers, and removes them as voters once they are empty and all `new_voters`
+/// have joined the quorum. Succeeds once they can be stopped.
+async fn drain(
+    admin: &Admin,
+    leaving: &BTreeSet<i32>,
+    new_voters: &BTreeSet<i32>,
+) -> Result<(), StepError> {
+    let progress = match scale_down::add_replacement_voters(admin, leaving, new_voters).await? {
+        None => scale_down::drain(admin, leaving).await?,
+        waiting => waiting,
+    };
+    progress.map_or(Ok(()), |progress| Err(StepError::Draining(progress)))
 }
 
 /// Returns the warning Event for the restart of a ready node, if it has accepted risks. The result
 /// never blocks the restart, which has already been approved.
 async fn restart_warning(key: &Key, node: &RunningNode, platform: &dyn Platform) -> Option<Event> {
     let admin = platform.admin(key).ok().filter(|_| node.is_ready())?;
-    let risk = describe_accepted_risk(&admin.restart_check(node.id).await.ok()?)?;
+    let risk = describe_accepted_risk(&admin.restart_check(&[node.id]).await.ok()?)?;
     Some(Event {
         regarding: key.clone(),
         is_warning: true,
@@ -215,6 +247,12 @@ impl From<PlatformError> for Rejection {
             PlatformError::Failed(_) => ClusterReason::BrokerDown,
         };
         Self { reason, message: error.to_string() }
+    }
+}
+
+impl From<client::Error> for StepError {
+    fn from(error: client::Error) -> Self {
+        AdminError::from(error).into()
     }
 }
 

@@ -1,12 +1,14 @@
 //! Observes a Cluster's brokers, for its own reconciler and for those of its Topics and
 //! ConsumerGroups.
 
-use std::rc::Rc;
+use std::collections::BTreeMap;
 
+use client::Admin;
+use client::admin::{ConfigResource, ConfigSource};
 use crds::{Cluster, Key, Kind};
 
 use super::{ClusterState, KafkaState, Observed, scale};
-use crate::kafka::{Admin, AdminError, ClusterDescription, RejectionKind};
+use crate::kafka::{AdminError, ClusterDescription, RejectionKind, features, quorum, topics};
 use crate::platform::{BrokerFailure, Platform, Resources, RunningBrokers};
 
 /// Reads the state of the brokers of `cluster` from the platform and from the brokers themselves.
@@ -22,13 +24,13 @@ pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
     let mut bucket = None;
     let mut bucket_report = None;
     let (description, kafka) = match platform.admin(&key) {
-        Ok(admin) => match describe_own_cluster(cluster, admin.as_ref(), platform).await {
+        Ok(admin) => match describe_own_cluster(cluster, &admin, platform).await {
             Ok(description) => {
                 if cluster.spec.tiered_storage.is_some() {
-                    bucket = admin.bucket_health().await.ok();
-                    bucket_report = Some(admin.bucket_report().await);
+                    bucket = bucket_health(&admin).await.ok();
+                    bucket_report = Some(admin.bucket_report().await.map_err(AdminError::from));
                 }
-                match observe_kafka(running.as_ref(), admin.as_ref()).await {
+                match observe_kafka(running.as_ref(), &admin).await {
                     // After a quorum loss, a broker that kept its disk still reports the stale
                     // broker list, so discard it.
                     Err(error) if error.is(RejectionKind::QuorumLost) => {
@@ -48,23 +50,23 @@ pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
 /// restarted, added and removed one at a time.
 async fn observe_kafka(
     running: Option<&RunningBrokers>,
-    admin: &dyn Admin,
+    admin: &Admin,
 ) -> Result<KafkaState, AdminError> {
     let Some(running) = running.filter(|it| !it.nodes.is_empty()) else {
         return Ok(KafkaState {
-            pending_feature_level: admin.pending_feature_level().await?,
+            pending_feature_level: features::pending_level(admin).await?,
             ..KafkaState::default()
         });
     };
     // First, because only this request recognizes a lost quorum.
-    let quorum = admin.quorum_status().await?;
-    let pending_feature_level = admin.pending_feature_level().await?;
+    let quorum = quorum::status(admin).await?;
+    let pending_feature_level = features::pending_level(admin).await?;
     let is_scale_down_pending = scale::has_pending_drain(running, &quorum);
     let most_replicated_topic =
-        if is_scale_down_pending { admin.most_replicated_topic().await? } else { None };
+        if is_scale_down_pending { topics::most_replicated(admin).await? } else { None };
     let imbalance =
-        if scale::has_empty_broker(running, &quorum) { admin.imbalance().await? } else { 0 };
-    let dynamic_config = admin.dynamic_config().await?;
+        if scale::has_empty_broker(running, &quorum) { imbalance(admin).await? } else { 0 };
+    let dynamic_config = dynamic_config(admin).await?;
     Ok(KafkaState {
         quorum,
         dynamic_config,
@@ -74,20 +76,43 @@ async fn observe_kafka(
     })
 }
 
+/// Returns an error message if brokers cannot use the bucket, and otherwise a warning, which may be
+/// empty.
+async fn bucket_health(admin: &Admin) -> Result<Result<String, String>, client::Error> {
+    Ok(match admin.bucket_error().await? {
+        Some(error) => Err(error),
+        None => Ok(admin.bucket_cache_error().await?.unwrap_or_default()),
+    })
+}
+
+/// Returns the number of replica and leader moves that would balance the cluster; 0 while a
+/// rebalance is running.
+async fn imbalance(admin: &Admin) -> Result<usize, client::Error> {
+    let plan = admin.balance_plan().await?;
+    Ok(if plan.is_running { 0 } else { plan.remaining() })
+}
+
+/// Returns the cluster-wide dynamic configuration, without defaults.
+async fn dynamic_config(admin: &Admin) -> Result<BTreeMap<String, String>, client::Error> {
+    let mut entries = admin.describe_configs(&ConfigResource::Broker(None), false).await?;
+    entries.retain(|_, it| it.source == ConfigSource::AllBrokers);
+    Ok(entries.into_iter().map(|(key, it)| (key, it.value.unwrap_or_default())).collect())
+}
+
 /// Returns the state of the Cluster `key`, and an admin client if its brokers respond. A Cluster
 /// that is being deleted counts as not found, so that its dependent resources do not wait for it.
 pub async fn observe_state(
     key: &Key,
     resources: &Resources,
     platform: &dyn Platform,
-) -> (ClusterState, Option<Rc<dyn Admin>>) {
+) -> (ClusterState, Option<Admin>) {
     let cluster = resources.cluster(key).filter(|it| it.metadata.deletion_timestamp.is_none());
     let Some(cluster) = cluster else { return (ClusterState::NotFound, None) };
     let admin = match platform.admin(key) {
         Ok(admin) => admin,
         Err(error) => return (ClusterState::NotReady(error.to_string()), None),
     };
-    match describe_own_cluster(cluster, admin.as_ref(), platform).await {
+    match describe_own_cluster(cluster, &admin, platform).await {
         Ok(description) => (
             ClusterState::Ready { id: description.cluster_id, brokers: description.brokers },
             Some(admin),
@@ -100,10 +125,10 @@ pub async fn observe_state(
 /// another cluster.
 async fn describe_own_cluster(
     cluster: &Cluster,
-    admin: &dyn Admin,
+    admin: &Admin,
     platform: &dyn Platform,
 ) -> Result<ClusterDescription, AdminError> {
-    let description = admin.describe_cluster().await?;
+    let description = quorum::describe_cluster(admin).await?;
     match platform.cluster_id(cluster).filter(|id| *id != description.cluster_id) {
         None => Ok(description),
         Some(id) => Err(AdminError::Unreachable(format!(

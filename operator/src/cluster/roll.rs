@@ -13,6 +13,8 @@
 //! check (`docs/internals/leases.md`), so a bug here cannot take down two nodes. A terminating
 //! broker transfers its leaderships by itself.
 
+use client::admin::BrokerDetails;
+
 use super::{Observed, Step};
 use crate::kafka::QuorumStatus;
 use crate::platform::RunningNode;
@@ -138,7 +140,7 @@ fn has_rejoined(node: &RunningNode, quorum: &QuorumStatus) -> bool {
     if node.is_fenced {
         return node.is_fenced_and_stopped() && broker.is_none_or(|it| it.is_fenced);
     }
-    let is_healthy = |it: &crate::kafka::BrokerDetails| {
+    let is_healthy = |it: &BrokerDetails| {
         let is_caught_up = it.lagging.map_or(it.in_sync == it.replicas, |lagging| lagging == 0);
         !it.is_fenced && !it.is_stopping && is_caught_up
     };

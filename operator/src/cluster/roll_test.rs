@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use client::admin::{BrokerDetails, DrainMode, LeaseDescription};
+
 use super::*;
 use crate::cluster::KafkaState;
-use crate::kafka::{
-    AdminError, BrokerDetails, ClusterDescription, DrainMode, LEASE_HOLDER, LeaseDescription,
-};
+use crate::kafka::{AdminError, ClusterDescription, LEASE_HOLDER};
 use crate::platform::{Limits, PodState, ProcessState, RunningBrokers, VolumeState};
 
 /// The number of ticks until a deleted pod is recreated, and then until it is in sync.

@@ -13,12 +13,13 @@
 
 use std::collections::BTreeSet;
 
+use client::admin::{BrokerDetails, DrainMode};
 use crds::Cluster;
 use crds::cluster::{BrokerState, BrokerStatus, ClusterReason};
 
 use super::roll::NextSteps;
 use super::{KafkaState, Observed, Rejection, Step, render};
-use crate::kafka::{AdminError, BrokerDetails, DrainMode, QuorumStatus};
+use crate::kafka::{AdminError, QuorumStatus};
 use crate::platform::{RunningBrokers, RunningNode};
 
 /// Returns the next scaling steps, or the reason why the scale-down is rejected.

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use client::admin::LeaseDescription;
 use serde_json::json;
 
 use super::*;
 use crate::cluster::{Outcome, Plan, plan, status};
-use crate::kafka::{ClusterDescription, LeaseDescription};
+use crate::kafka::ClusterDescription;
 use crate::now::Now;
 use crate::platform::{Limits, PodState, ProcessState};
 

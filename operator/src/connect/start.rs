@@ -11,7 +11,7 @@ use super::stored::{self, StoredConnectors};
 use super::{
     PROPERTIES_FILE, Problem, platform_problem, providers, settings_secret_name, values_secret_name,
 };
-use crate::kafka::{Admin, AdminError};
+use crate::kafka::AdminError;
 use crate::platform::{Event, Platform, Resources, WorkerLayout, Workers};
 use crate::security::SecurityPlatform;
 use crate::security::secret::{Data, OwnedSecret};
@@ -59,9 +59,8 @@ impl StartGuard<'_> {
     pub(crate) async fn prepare(&self, layout: &WorkerLayout) -> Result<(), Problem> {
         let admin = self.admin()?;
         let id = self.connect.group_id();
-        let group =
-            Admin::describe_group(&admin, id.clone()).await.map_err(|error| not_ready(&error))?;
-        if group.is_some_and(|group| group.members > 0) {
+        let group = admin.describe_group(&id).await.map_err(|error| not_ready(&error.into()))?;
+        if group.is_some_and(|group| !group.members.is_empty()) {
             let hint = "stop the previous workers; killed ones leave after their session timeout";
             return Err((
                 ConnectReason::GroupInUse,

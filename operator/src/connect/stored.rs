@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use client::admin::OffsetSpec;
 use client::{
-    Consumer, ConsumerOptions, Isolation, Producer, ProducerOptions, ProducerRecord, TopicPartition,
+    Admin, Consumer, ConsumerOptions, Isolation, Producer, ProducerOptions, ProducerRecord,
+    TopicPartition,
 };
 use serde::Deserialize;
 
 use super::api::{RawConfig, without_nulls};
-use crate::kafka::{Admin, OffsetAt, Partition};
+use crate::kafka::AdminError;
 use crate::security::secret::Data;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,17 +90,17 @@ impl StoredConnectors {
     }
 }
 
-async fn offset(admin: &dyn Admin, topic: &str, at: OffsetAt) -> Result<i64, String> {
+async fn offset(admin: &Admin, topic: &str, at: OffsetSpec) -> Result<i64, String> {
     let offsets = admin
-        .offsets(at, [Partition::new(topic, 0)].into())
+        .offsets_or_end(at, &[TopicPartition::new(topic, 0)].into(), Isolation::Uncommitted)
         .await
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| AdminError::from(error).to_string())?;
     offsets.into_values().next().ok_or_else(|| "it does not exist".to_owned())
 }
 
-pub(crate) async fn read(admin: &client::Admin, topic: &str) -> Result<StoredConnectors, String> {
-    let start = offset(admin, topic, OffsetAt::Start).await?;
-    let end = offset(admin, topic, OffsetAt::End).await?;
+pub(crate) async fn read(admin: &Admin, topic: &str) -> Result<StoredConnectors, String> {
+    let start = offset(admin, topic, OffsetSpec::Earliest).await?;
+    let end = offset(admin, topic, OffsetSpec::Latest).await?;
     // A killed worker's transaction may still be open.
     let options =
         ConsumerOptions { isolation: Isolation::Uncommitted, ..ConsumerOptions::default() };
@@ -126,7 +128,7 @@ pub(crate) async fn read(admin: &client::Admin, topic: &str) -> Result<StoredCon
 
 /// Writes what a worker writes for a request to pause.
 pub(crate) async fn pause(
-    admin: &client::Admin,
+    admin: &Admin,
     topic: &str,
     connector: &str,
 ) -> Result<(), client::Error> {

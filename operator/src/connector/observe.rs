@@ -18,6 +18,8 @@ use crate::connect::api::{ConnectorType, Report, State};
 use crate::connect::references::{Sources, has_provider};
 use crate::connect::rest::RestError;
 use crate::connect::{client, dependents, providers};
+use crate::consumer_group::committed_offsets;
+use crate::kafka::AdminError;
 use crate::security::secret::Data;
 
 /// The kubelet refreshes mounts within this time, whatever the workers report.
@@ -392,8 +394,8 @@ impl<'a> Context<'a> {
             return Ok(());
         }
         let admin = self.platform.admin(&self.cluster_key()).map_err(step_failed)?;
-        if admin.committed_offsets(former.clone()).await.map_err(step_failed)?.is_empty()
-            || !admin.committed_offsets(group.to_owned()).await.map_err(step_failed)?.is_empty()
+        if committed_offsets(&admin, &former).await.map_err(step_failed)?.is_empty()
+            || !committed_offsets(&admin, group).await.map_err(step_failed)?.is_empty()
             || self.refusal(Some(&former), Change::Adopt).await?.is_some()
         {
             return Ok(());
@@ -416,7 +418,8 @@ impl<'a> Context<'a> {
             return Ok(Some("the sink's group comes from a Secret or a provider, so its owner cannot be checked".to_owned()));
         }
         let admin = self.platform.admin(&self.cluster_key()).map_err(step_failed)?;
-        admin.refusal(Object::new(ObjectKind::Group, group), change).await.map_err(step_failed)
+        let refusal = admin.latest_refusal(&Object::new(ObjectKind::Group, group), change).await;
+        refusal.map_err(AdminError::from).map_err(step_failed)
     }
 
     async fn removal(

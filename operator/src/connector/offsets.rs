@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use client::{Admin, TopicPartition};
 use crds::conditions::{self, Condition, ConditionStatus};
 use crds::connect::connector::{
     ConnectorOffset, ConnectorReason, DesiredConnectorState, PROGRESSING,
@@ -15,8 +16,8 @@ use super::{Context, Problem, group, status};
 use crate::background::Background;
 use crate::connect::api::{ConnectorType, Report, State};
 use crate::connect::rest::Rest;
-use crate::consumer_group::positions;
-use crate::kafka::{Admin, AdminError, Partition};
+use crate::consumer_group::{committed_offsets, positions};
+use crate::kafka::{AdminError, quorum, topics};
 use crate::security::secret::Data;
 
 /// To read a source's offsets, a worker may read its whole offsets topic.
@@ -51,7 +52,7 @@ struct Reading {
 }
 
 /// For a sink that starts at the end: where each partition without an offset ended when it was first seen.
-type FirstEnds = Rc<RefCell<BTreeMap<Partition, i64>>>;
+type FirstEnds = Rc<RefCell<BTreeMap<TopicPartition, i64>>>;
 
 #[derive(Default)]
 pub(super) struct Reader {
@@ -65,7 +66,7 @@ pub(super) struct Reader {
 
 /// What one reading needs.
 struct Query {
-    admin: client::Admin,
+    admin: Admin,
     rest: Rest,
     connector: String,
     /// A sink's group and topics.
@@ -106,7 +107,7 @@ impl Query {
     }
 
     async fn sink_offsets(&self, group: &str) -> Result<Vec<ConnectorOffset>, AdminError> {
-        let committed = Admin::committed_offsets(&self.admin, group.to_owned()).await?;
+        let committed = committed_offsets(&self.admin, group).await?;
         let mut topics = self.topics.clone();
         if topics.is_empty() {
             // The members know what a pattern matches. The group may also have the offsets of former topics.
@@ -147,11 +148,11 @@ impl Query {
         let mut topics = &self.topics | &self.denied_topics;
         let mut existing = BTreeSet::new();
         if !topics.is_empty() {
-            existing.extend(Admin::describe_topics(&self.admin, topics.clone()).await?.into_keys());
+            existing.extend(topics::describe(&self.admin, topics.clone()).await?.into_keys());
             topics.retain(|topic| !existing.contains(topic));
         }
         let mut is_blocking = !self.topics.is_empty() && self.topics.is_subset(&topics);
-        let brokers = Admin::describe_cluster(&self.admin).await?.brokers;
+        let brokers = quorum::describe_cluster(&self.admin).await?.brokers;
         let responses =
             join_all(brokers.into_iter().map(|broker| self.admin.awaited_topics(broker))).await;
         // A client that cannot reach a broker asks another one.

@@ -1,18 +1,20 @@
 //! Executes the steps of a ConsumerGroup's plan in order, stopping at the first failure.
 
+use client::Admin;
+use client::admin::ConfigResource;
 use crds::consumer_group::GroupReason;
 use crds::resource::cluster_key;
 use crds::{ConsumerGroup, Key, Kind};
 
 use super::{Failure, Outcome, Plan, Rejection, Step};
-use crate::kafka::{Admin, AdminError, RejectionKind};
+use crate::kafka::{AdminError, RejectionKind, unless_done};
 use crate::platform::Platform;
 
 /// Executes `plan`. `admin` may be `None` if no step needs it.
 pub async fn apply(
     group: &ConsumerGroup,
     plan: &Plan,
-    admin: Option<&dyn Admin>,
+    admin: Option<&Admin>,
     platform: &dyn Platform,
 ) -> Outcome {
     let mut outcome = Outcome::default();
@@ -31,7 +33,7 @@ pub async fn apply(
 async fn execute(
     group: &ConsumerGroup,
     step: &Step,
-    admin: Option<&dyn Admin>,
+    admin: Option<&Admin>,
     platform: &dyn Platform,
     outcome: &mut Outcome,
 ) -> Result<(), Failure> {
@@ -54,18 +56,16 @@ async fn execute(
             {
                 return Ok(());
             }
-            admin
-                .alter_group_config(group.group_id(), changes.clone())
-                .await
-                .map_err(|e| to_failure(&e))
+            let resource = ConfigResource::Group(group.group_id());
+            admin.alter_configs(&resource, changes, false).await.map_err(|e| to_failure(&e.into()))
         }
-        Step::CreateShareGroup(starts) => admin
-            .create_share_group(group.group_id(), starts.clone())
-            .await
-            .map_err(|e| retry(e.to_string())),
+        Step::CreateShareGroup(starts) => {
+            let created = admin.initialize_share_offsets(&group.group_id(), starts).await;
+            unless_done(created, RejectionKind::GroupNotEmpty).map_err(|e| retry(e.to_string()))
+        }
         Step::Reset(reset) => {
             let result =
-                admin.reset_group_offsets(reset.clone()).await.map_err(|e| to_failure(&e))?;
+                admin.reset_group_offsets(reset).await.map_err(|e| to_failure(&e.into()))?;
             outcome.reset = Some(result);
             Ok(())
         }
@@ -73,7 +73,10 @@ async fn execute(
             let cluster = cluster_key(&group.spec.cluster_ref, &group.metadata);
             // Like a topic, a group is not deleted if its Cluster is being deleted.
             match platform.cluster_exists(&cluster).await.map_err(|e| retry(e.to_string()))? {
-                true => admin.delete_group(group.group_id()).await.map_err(|e| to_failure(&e)),
+                true => {
+                    let deleted = admin.delete_group(&group.group_id()).await;
+                    unless_done(deleted, RejectionKind::GroupNotFound).map_err(|e| to_failure(&e))
+                }
                 false => Ok(()),
             }
         }

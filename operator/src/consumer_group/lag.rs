@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use client::TopicPartition;
 use crds::consumer_group::{GroupTopic, Lag, Trend};
 
 use super::Position;
-use crate::kafka::Partition;
 
 /// The maximum number of topics in a status.
 const MAX_TOPICS: usize = 32;
@@ -31,7 +31,7 @@ impl Position {
 /// Tracks when a group's committed offsets last changed. The reconciler keeps it in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    committed: BTreeMap<Partition, i64>,
+    committed: BTreeMap<TopicPartition, i64>,
     /// The jobs that workers have finished. One retry can hold the start offset meanwhile.
     finished: i64,
     progressed_ms: i64,
@@ -50,8 +50,8 @@ impl Progress {
 
     /// Records the current offsets. Returns the last time at which a committed offset changed or
     /// the group had no lag.
-    pub fn update(&mut self, positions: &BTreeMap<Partition, Position>, now_ms: i64) -> i64 {
-        let committed: BTreeMap<Partition, i64> = positions
+    pub fn update(&mut self, positions: &BTreeMap<TopicPartition, Position>, now_ms: i64) -> i64 {
+        let committed: BTreeMap<TopicPartition, i64> = positions
             .iter()
             .filter_map(|(partition, position)| {
                 position.committed.map(|it| (partition.clone(), it))
@@ -74,7 +74,7 @@ impl Progress {
 /// Returns the lag across all partitions, and the topics with the largest lag. `previous_total` is
 /// the total in the last status.
 pub fn summarize_lag(
-    positions: &BTreeMap<Partition, Position>,
+    positions: &BTreeMap<TopicPartition, Position>,
     previous_total: Option<i64>,
 ) -> (Lag, Vec<GroupTopic>) {
     let mut lag = Lag::default();
@@ -125,9 +125,9 @@ mod tests {
     #[test]
     fn summary_names_the_worst_partition_and_counts_uncommitted_ones() {
         let positions = BTreeMap::from([
-            (Partition::new("a", 0), position_of(0, 10, Some(10))),
-            (Partition::new("a", 1), position_of(0, 10, Some(3))),
-            (Partition::new("b", 0), position_of(0, 5, None)),
+            (TopicPartition::new("a", 0), position_of(0, 10, Some(10))),
+            (TopicPartition::new("a", 1), position_of(0, 10, Some(3))),
+            (TopicPartition::new("b", 0), position_of(0, 5, None)),
         ]);
         let (lag, topics) = summarize_lag(&positions, Some(20));
         assert_eq!((lag.total, lag.max, lag.uncommitted), (7, 7, 1));
@@ -143,11 +143,11 @@ mod tests {
         for (ready, accepted, now_ms, expected) in
             [(0, 0, 1, 1), (0, 0, 2, 2), (3, 0, 3, 2), (3, 1, 4, 4)]
         {
-            let mut jobs = crate::kafka::JobCounts { ready, retrying: 1, ..Default::default() };
+            let mut jobs = client::admin::JobCounts { ready, retrying: 1, ..Default::default() };
             jobs.totals.accepted = accepted;
             let position = Position { jobs: Some(jobs), ..position_of(0, 10, Some(0)) };
             assert_eq!(
-                progress.update(&[(Partition::new("a", 0), position)].into(), now_ms),
+                progress.update(&[(TopicPartition::new("a", 0), position)].into(), now_ms),
                 expected
             );
         }
@@ -157,7 +157,7 @@ mod tests {
     fn progress_time_is_the_last_commit_or_zero_lag() {
         let mut progress = Progress::default();
         let positions = |committed, end| {
-            BTreeMap::from([(Partition::new("a", 0), position_of(0, end, Some(committed)))])
+            BTreeMap::from([(TopicPartition::new("a", 0), position_of(0, end, Some(committed)))])
         };
         assert_eq!(progress.update(&positions(1, 10), 100), 100);
         assert_eq!(progress.update(&positions(1, 20), 200), 100, "the log grew without a commit");

@@ -15,10 +15,12 @@
 
 use std::collections::BTreeMap;
 
-use crds::consumer_group::{GroupReason, LastReset};
+use client::TopicPartition;
+use client::admin::{GroupReset, JobCounts, ResetOutcome};
+use crds::consumer_group::{GroupReason, GroupState, GroupType, LastReset};
 
 use crate::cluster::ClusterState;
-use crate::kafka::{AdminError, GroupDescription, GroupReset, JobCounts, Partition, ResetResult};
+use crate::kafka::AdminError;
 
 mod apply;
 mod lag;
@@ -30,7 +32,7 @@ mod status;
 
 pub use apply::apply;
 pub use lag::{Progress, summarize_lag};
-pub(crate) use observe::positions;
+pub(crate) use observe::{committed_offsets, positions};
 pub use observe::{observe, oldest_unread_timestamp};
 pub use plan::plan;
 pub(crate) use plan::plan_wait_for_topic;
@@ -45,10 +47,10 @@ pub struct Observed {
     /// The availability of the group's Cluster.
     pub cluster: ClusterState,
     /// The group, if it exists.
-    pub group: Option<GroupDescription>,
+    pub group: Option<ObservedGroup>,
     /// The offsets of all partitions of the topics that the group has committed offsets for, or
     /// that its queue or an unfinished reset names.
-    pub positions: BTreeMap<Partition, Position>,
+    pub positions: BTreeMap<TopicPartition, Position>,
     /// The inputs for planning an unfinished reset; `None` if there is none.
     pub reset: Option<ObservedReset>,
     /// Whether a member has committed its old offsets again since the reset.
@@ -69,6 +71,21 @@ impl Observed {
             queue: None,
         }
     }
+}
+
+/// The state of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObservedGroup {
+    /// The group type.
+    pub kind: GroupType,
+    /// The group state.
+    pub state: GroupState,
+    /// The protocol type that the members use; empty if never set.
+    pub protocol_type: String,
+    /// The number of members.
+    pub members: i32,
+    /// The ID of the group coordinator.
+    pub coordinator: i32,
 }
 
 /// A partition's start and end offsets, and the group's committed offset.
@@ -94,11 +111,11 @@ pub struct ObservedReset {
     /// When the operator first saw this reset, in milliseconds since the Unix epoch.
     pub started_ms: i64,
     /// The result of this reset, if the group's reset history has its token.
-    pub result: Option<ResetResult>,
+    pub result: Option<ResetOutcome>,
     /// The result of the reset to undo, if the group's reset history has it.
-    pub to_undo: Option<ResetResult>,
+    pub to_undo: Option<ResetOutcome>,
     /// The offsets at the target time.
-    pub offsets_at_time: BTreeMap<Partition, i64>,
+    pub offsets_at_time: BTreeMap<TopicPartition, i64>,
 }
 
 /// The steps to execute for a group, and the state of its reset.
@@ -123,7 +140,7 @@ pub enum ResetPlan {
     Apply(OffsetChanges),
     /// The reset history shows that the reset was executed. Contains the previous committed
     /// offsets.
-    Complete(BTreeMap<Partition, Option<i64>>),
+    Complete(BTreeMap<TopicPartition, Option<i64>>),
     /// The reset was executed, but a member has committed its old offsets again.
     Overwritten,
     /// The reset is rejected, for the given reason.
@@ -131,7 +148,7 @@ pub enum ResetPlan {
 }
 
 /// The committed offset of each partition before and after a reset.
-pub type OffsetChanges = BTreeMap<Partition, (Option<i64>, i64)>;
+pub type OffsetChanges = BTreeMap<TopicPartition, (Option<i64>, i64)>;
 
 /// One idempotent step.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,7 +156,7 @@ pub enum Step {
     /// Change the group's settings.
     Configure(BTreeMap<String, Option<String>>),
     /// Create a share group unless it exists, and set the start offsets that it lacks.
-    CreateShareGroup(BTreeMap<Partition, i64>),
+    CreateShareGroup(BTreeMap<TopicPartition, i64>),
     /// Reset the committed offsets.
     Reset(GroupReset),
     /// Delete the group and its offsets.
@@ -163,7 +180,7 @@ pub struct Outcome {
     /// The steps that succeeded.
     pub applied: Vec<Step>,
     /// The result of the reset, if one was executed.
-    pub reset: Option<ResetResult>,
+    pub reset: Option<ResetOutcome>,
     /// The reason why the next step failed.
     pub failure: Option<Failure>,
 }

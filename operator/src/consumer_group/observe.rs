@@ -1,15 +1,16 @@
 //! Reads the state that planning a ConsumerGroup needs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
+use client::admin::{GroupDescription, GroupKind, OffsetSpec};
+use client::{Admin, Isolation, TopicPartition};
 use crds::ConsumerGroup;
-use crds::consumer_group::{GroupType, Reset, ResetPhase};
+use crds::consumer_group::{GroupState, GroupType, Reset, ResetPhase};
 
 use super::plan::unfinished_reset;
-use super::{Observed, ObservedReset, Position, matching_reset, queue};
+use super::{Observed, ObservedGroup, ObservedReset, Position, matching_reset, queue};
 use crate::cluster::ClusterState;
-use crate::kafka::{Admin, AdminError, OffsetAt, Partition};
+use crate::kafka::{AdminError, saturating_i32, topics};
 use crate::now::{Now, parse_rfc3339};
 
 /// How long after a reset the operator checks whether a member has overwritten it.
@@ -23,7 +24,7 @@ const OVERWRITE_CHECK_MS: i64 = 600_000;
 pub async fn observe(
     group: &ConsumerGroup,
     cluster: ClusterState,
-    admin: Option<Rc<dyn Admin>>,
+    admin: Option<Admin>,
     now: Now,
 ) -> Result<Observed, AdminError> {
     let mut observed = Observed {
@@ -36,14 +37,14 @@ pub async fn observe(
     };
     let Some(admin) = admin else { return Ok(observed) };
     let id = group.group_id();
-    observed.group = admin.describe_group(id.clone()).await?;
-    observed.queue = queue::observe(group, admin.as_ref()).await?;
+    observed.group = admin.describe_group(&id).await?.map(summarize);
+    observed.queue = queue::observe(group, &admin).await?;
     let mut share_offsets = BTreeMap::new();
     let committed = if observed.group.as_ref().is_some_and(|it| it.kind == GroupType::Share) {
-        share_offsets = admin.share_group_offsets(id).await?;
+        share_offsets = admin.share_jobs(&id).await?;
         share_offsets.iter().map(|(partition, it)| (partition.clone(), it.start)).collect()
     } else {
-        admin.committed_offsets(id).await?
+        committed_offsets(&admin, &id).await?
     };
     let pending = unfinished_reset(group);
     let names: BTreeSet<String> = committed
@@ -52,19 +53,58 @@ pub async fn observe(
         .chain(observed.queue.iter().flat_map(|it| it.topics.iter().cloned()))
         .chain(pending.iter().flat_map(|reset| reset.topics.iter().map(|topic| topic.name.clone())))
         .collect();
-    observed.positions = positions(admin.as_ref(), names, &committed).await?;
+    observed.positions = positions(&admin, names, &committed).await?;
     for (partition, position) in &mut observed.positions {
         position.queue_lag = share_offsets.get(partition).and_then(|it| it.lag);
         position.jobs = share_offsets.get(partition).and_then(|it| it.jobs);
     }
-    queue::observe_stable_ends(&mut observed, admin.as_ref()).await?;
+    queue::observe_stable_ends(&mut observed, &admin).await?;
     if let Some(reset) = pending {
-        observed.reset = Some(observe_reset(group, reset, &observed, admin.as_ref(), now).await?);
+        observed.reset = Some(observe_reset(group, reset, &observed, &admin, now).await?);
     } else if let Some(token) = recent_reset(group, now) {
-        let result = admin.find_group_reset(group.group_id(), token.to_owned()).await?;
-        observed.is_overwritten = result.is_some_and(|result| result.is_overwritten);
+        let result = admin.find_group_reset(&id, token).await?;
+        observed.is_overwritten = result.is_some_and(|result| !result.overwritten.is_empty());
     }
     Ok(observed)
+}
+
+fn summarize(group: GroupDescription) -> ObservedGroup {
+    ObservedGroup {
+        kind: match group.kind {
+            GroupKind::Classic => GroupType::Classic,
+            GroupKind::Consumer => GroupType::Consumer,
+            GroupKind::Share => GroupType::Share,
+            GroupKind::Streams => GroupType::Streams,
+        },
+        state: group_state(&group.state),
+        members: saturating_i32(group.members.len()),
+        protocol_type: group.protocol_type,
+        coordinator: group.coordinator,
+    }
+}
+
+/// Parses a group state. An unknown state comes from a newer protocol, and is treated as one with
+/// members.
+fn group_state(name: &str) -> GroupState {
+    match name {
+        "Empty" => GroupState::Empty,
+        "PreparingRebalance" => GroupState::PreparingRebalance,
+        "CompletingRebalance" => GroupState::CompletingRebalance,
+        "Assigning" => GroupState::Assigning,
+        "Reconciling" => GroupState::Reconciling,
+        "NotReady" => GroupState::NotReady,
+        "Dead" => GroupState::Dead,
+        _ => GroupState::Stable,
+    }
+}
+
+/// Returns the group's committed offsets; none if the group does not exist.
+pub(crate) async fn committed_offsets(
+    admin: &Admin,
+    group: &str,
+) -> Result<BTreeMap<TopicPartition, i64>, AdminError> {
+    let committed = admin.fetch_offsets(group).await?;
+    Ok(committed.into_iter().map(|(partition, it)| (partition, it.offset)).collect())
 }
 
 /// Returns the token of a recently completed reset, which a client that missed it may still
@@ -79,26 +119,28 @@ fn recent_reset(group: &ConsumerGroup, now: Now) -> Option<&str> {
 }
 
 pub(crate) async fn positions(
-    admin: &dyn Admin,
+    admin: &Admin,
     names: BTreeSet<String>,
-    committed: &BTreeMap<Partition, i64>,
-) -> Result<BTreeMap<Partition, Position>, AdminError> {
+    committed: &BTreeMap<TopicPartition, i64>,
+) -> Result<BTreeMap<TopicPartition, Position>, AdminError> {
     if names.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let topics = admin.describe_topics(names).await?;
-    let partitions: BTreeSet<Partition> = topics
+    let topics = topics::describe(admin, names).await?;
+    let partitions: BTreeSet<TopicPartition> = topics
         .iter()
         .flat_map(|(name, description)| {
-            (0..description.partitions).map(move |partition| Partition::new(name, partition))
+            (0..description.partitions).map(move |partition| TopicPartition::new(name, partition))
         })
         .collect();
-    let starts = admin.offsets(OffsetAt::Start, partitions.clone()).await?;
-    let ends = admin.offsets(OffsetAt::End, partitions).await?;
+    let starts =
+        admin.offsets_or_end(OffsetSpec::Earliest, &partitions, Isolation::Uncommitted).await?;
+    let ends =
+        admin.offsets_or_end(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
     let unread = committed
         .iter()
         .filter_map(|(partition, from)| Some((partition.clone(), *from..*ends.get(partition)?)));
-    let only_markers = admin.marker_only_partitions(unread.collect()).await?;
+    let only_markers = admin.partitions_with_only_markers(unread.collect()).await;
     Ok(starts
         .into_iter()
         .filter_map(|(partition, start)| {
@@ -116,18 +158,18 @@ pub(crate) async fn positions(
 /// Returns the timestamp of the group's oldest unread record, in milliseconds since the Unix epoch,
 /// if available. Brokers of the previous version do not support the request.
 pub async fn oldest_unread_timestamp(
-    positions: &BTreeMap<Partition, Position>,
-    admin: &dyn Admin,
+    positions: &BTreeMap<TopicPartition, Position>,
+    admin: &Admin,
 ) -> Option<i64> {
-    let unread = |(partition, position): (&Partition, &Position)| {
+    let unread = |(partition, position): (&TopicPartition, &Position)| {
         let first = position.committed?.max(position.start);
         (position.lag()? > 0).then(|| (partition.clone(), first))
     };
-    let unread: BTreeMap<Partition, i64> = positions.iter().filter_map(unread).collect();
+    let unread: BTreeMap<TopicPartition, i64> = positions.iter().filter_map(unread).collect();
     if unread.is_empty() {
         return None;
     }
-    let timestamps = admin.timestamps(unread).await;
+    let timestamps = admin.list_timestamps(&unread).await;
     timestamps
         .inspect_err(|error| tracing::debug!(%error, "cannot determine a group's time lag"))
         .ok()?
@@ -139,7 +181,7 @@ async fn observe_reset(
     group: &ConsumerGroup,
     reset: &Reset,
     observed: &Observed,
-    admin: &dyn Admin,
+    admin: &Admin,
     now: Now,
 ) -> Result<ObservedReset, AdminError> {
     let last = group.status.as_ref().and_then(|status| status.last_reset.as_ref());
@@ -148,12 +190,12 @@ async fn observe_reset(
         .unwrap_or(now.wall_ms);
     let id = group.group_id();
     let mut state = ObservedReset { started_ms, ..ObservedReset::default() };
-    state.result = admin.find_group_reset(id.clone(), reset.token.clone()).await?;
+    state.result = admin.find_group_reset(&id, &reset.token).await?;
     if state.result.is_some() {
         return Ok(state);
     }
     if let Some(token) = &reset.to.snapshot {
-        state.to_undo = admin.find_group_reset(id, token.clone()).await?;
+        state.to_undo = admin.find_group_reset(&id, token).await?;
     }
     // An invalid target has been rejected by the CRD schema, or will be by `resolve`.
     let time = match (&reset.to.timestamp, &reset.to.ago) {
@@ -163,7 +205,9 @@ async fn observe_reset(
     };
     if let Some(time) = time {
         let partitions = observed.positions.keys().cloned().collect();
-        state.offsets_at_time = admin.offsets(OffsetAt::Time(time), partitions).await?;
+        state.offsets_at_time = admin
+            .offsets_or_end(OffsetSpec::Time(time), &partitions, Isolation::Uncommitted)
+            .await?;
     }
     Ok(state)
 }

@@ -1,5 +1,6 @@
 //! Decides whether a group's reset may run, and plans its deletion. Performs no I/O.
 
+use client::admin::GroupReset;
 use crds::ConsumerGroup;
 use crds::consumer_group::WhenActive;
 use crds::consumer_group::{
@@ -11,7 +12,6 @@ use super::{
     queue, resolve,
 };
 use crate::cluster::ClusterState;
-use crate::kafka::GroupReset;
 use crate::now::Now;
 use crate::tenancy::DenialReason;
 

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::share::TOPICS_SETTING;
+use client::admin::{ConfigResource, JobCounts, OffsetSpec};
+use client::{Admin, Isolation, TopicPartition};
 use crds::ConsumerGroup;
 use crds::consumer_group::{GroupReason, GroupType, Jobs, Position, Queue};
 use crds::duration::Span;
 
 use super::{Observed, Rejection, Step};
-use crate::kafka::{Admin, AdminError, JobCounts, OffsetAt, Partition, RejectionKind};
+use crate::kafka::{AdminError, RejectionKind, topics};
 
 /// The topic setting with which a topic accepts dead letters.
 const OPT_IN: &str = "errors.deadletterqueue.group.enable";
@@ -23,35 +25,41 @@ pub struct ObservedQueue {
     /// The declared topics that exist.
     pub topics: BTreeSet<String>,
     /// The last stable offsets of their partitions in which the queue has no start offset.
-    pub stable_ends: BTreeMap<Partition, i64>,
+    pub stable_ends: BTreeMap<TopicPartition, i64>,
 }
 
 pub(super) async fn observe(
     group: &ConsumerGroup,
-    admin: &dyn Admin,
+    admin: &Admin,
 ) -> Result<Option<ObservedQueue>, AdminError> {
     if group.spec.queue.is_none() && group.status.as_ref().is_none_or(|it| it.queue.is_none()) {
         return Ok(None);
     }
     let mut observed = ObservedQueue {
-        overrides: admin.group_config(group.group_id()).await?,
+        overrides: admin.group_overrides(&group.group_id()).await?,
         ..ObservedQueue::default()
     };
     if let names @ [_, ..] = declared_topics(group) {
-        let topics = admin.describe_topics(names.iter().cloned().collect()).await?;
+        let topics = topics::describe(admin, names.iter().cloned().collect()).await?;
         observed.topics = topics.into_keys().collect();
     }
     if let Some(topic) = group.spec.queue.as_ref().and_then(|it| it.dead_letter_topic.as_ref()) {
         let opt_in = format!("hint: declare a Topic with {OPT_IN}: \"true\" in spec.config");
-        let problem = match admin.topic_config(topic.clone()).await {
+        let config = admin.describe_configs(&ConfigResource::Topic(topic.clone()), false).await;
+        let problem = match config.map_err(AdminError::from) {
             Ok(_) if observed.topics.contains(topic) => {
                 Some("is among the queue's own topics; hint: use another one".to_owned())
             }
-            Ok(config) if config.get(OPT_IN).is_none_or(|it| it.value != "true") => {
+            Ok(config)
+                if config.get(OPT_IN).is_none_or(|it| it.value.as_deref() != Some("true")) =>
+            {
                 Some(format!("does not accept dead letters; {opt_in}"))
             }
             Ok(config)
-                if config.get("cleanup.policy").is_some_and(|it| it.value.contains("compact")) =>
+                if config
+                    .get("cleanup.policy")
+                    .and_then(|it| it.value.as_ref())
+                    .is_some_and(|it| it.contains("compact")) =>
             {
                 Some(
                     "is compacted, which loses dead letters; hint: set cleanup.policy: delete"
@@ -74,7 +82,7 @@ pub(super) async fn observe(
 
 pub(super) async fn observe_stable_ends(
     observed: &mut Observed,
-    admin: &dyn Admin,
+    admin: &Admin,
 ) -> Result<(), AdminError> {
     let Some(queue) = &mut observed.queue else { return Ok(()) };
     let missing = observed.positions.iter().filter(|(partition, it)| {
@@ -82,7 +90,8 @@ pub(super) async fn observe_stable_ends(
     });
     let missing: BTreeSet<_> = missing.map(|(partition, _)| partition.clone()).collect();
     if !missing.is_empty() {
-        queue.stable_ends = admin.offsets(OffsetAt::LastStable, missing).await?;
+        queue.stable_ends =
+            admin.offsets_or_end(OffsetSpec::Latest, &missing, Isolation::Committed).await?;
     }
     Ok(())
 }
@@ -156,7 +165,7 @@ fn starts_earliest(group: &ConsumerGroup) -> bool {
 }
 
 /// The start offsets for those partitions of the declared topics that have none.
-fn missing_starts(group: &ConsumerGroup, observed: &Observed) -> BTreeMap<Partition, i64> {
+fn missing_starts(group: &ConsumerGroup, observed: &Observed) -> BTreeMap<TopicPartition, i64> {
     let Some(queue) = &observed.queue else { return BTreeMap::new() };
     let starts = queue.stable_ends.iter().filter_map(|(partition, end)| {
         let start =
@@ -183,7 +192,7 @@ pub(super) fn topic_problem(group: &ConsumerGroup, observed: &Observed) -> Optio
             ),
         });
     }
-    observed.positions.iter().find_map(|(Partition { topic, .. }, position)| match position.jobs? {
+    observed.positions.iter().find_map(|(TopicPartition { topic, .. }, position)| match position.jobs? {
         JobCounts { lacks_append_time: true, .. } => Some(format!(
             "a delay needs the brokers' timestamps; hint: set message.timestamp.type: LogAppendTime on topic {topic}"
         )),

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::TopicPartition;
 use crds::consumer_group::{OutOfRange, Position as End, Reset};
 
 use super::{Observed, ObservedReset, OffsetChanges, Position};
-use crate::kafka::Partition;
 use crate::now::parse_rfc3339;
 
 /// Returns the committed offset before and after the reset, for each partition that `reset`
@@ -60,7 +60,10 @@ fn validate_time(reset: &Reset) -> Result<(), String> {
 }
 
 /// Returns the partitions that `reset` selects, with their offsets.
-fn partitions(reset: &Reset, observed: &Observed) -> Result<BTreeMap<Partition, Position>, String> {
+fn partitions(
+    reset: &Reset,
+    observed: &Observed,
+) -> Result<BTreeMap<TopicPartition, Position>, String> {
     if reset.topics.is_empty() {
         return Ok(observed
             .positions
@@ -75,7 +78,7 @@ fn partitions(reset: &Reset, observed: &Observed) -> Result<BTreeMap<Partition, 
             .positions
             .iter()
             .filter(|(partition, _)| partition.topic == topic.name)
-            .map(|(partition, position)| (partition.index, *position))
+            .map(|(partition, position)| (partition.partition, *position))
             .collect();
         if topic_positions.is_empty() {
             return Err(format!("topic {} does not exist; hint: see klamm topic list", topic.name));
@@ -92,7 +95,7 @@ fn partitions(reset: &Reset, observed: &Observed) -> Result<BTreeMap<Partition, 
                     topic.name
                 ));
             };
-            selected.insert(Partition::new(&topic.name, index), *position);
+            selected.insert(TopicPartition::new(&topic.name, index), *position);
         }
     }
     Ok(selected)
@@ -101,7 +104,7 @@ fn partitions(reset: &Reset, observed: &Observed) -> Result<BTreeMap<Partition, 
 /// Returns the target offset of `partition` before clamping; `None` leaves it unchanged.
 fn target(
     reset: &Reset,
-    partition: &Partition,
+    partition: &TopicPartition,
     position: Position,
     state: &ObservedReset,
 ) -> Result<Option<i64>, String> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::TopicPartition;
 use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
 use crds::consumer_group::{
     GroupReason, GroupState, LastReset, Reset, ResetMove, ResetPhase, WhenActive,
@@ -13,7 +14,6 @@ use super::{
     summarize_lag,
 };
 use crate::cluster::ClusterState;
-use crate::kafka::Partition;
 use crate::now::{Now, rfc3339};
 
 /// The maximum number of partitions listed in the status of a reset.
@@ -77,7 +77,7 @@ fn set_stats(
     status.type_ = description.map(|it| it.kind);
     status.protocol = description.map(|it| it.protocol_type.clone()).filter(|it| !it.is_empty());
     status.members = description.map_or(0, |it| it.members);
-    status.coordinator = description.and_then(|it| it.coordinator);
+    status.coordinator = description.map(|it| it.coordinator);
     let (mut lag, topics) = summarize_lag(&observed.positions, old.lag.as_ref().map(|it| it.total));
     // This is queried only when the status is written ([`super::oldest_unread_timestamp`]).
     let before = old.lag.as_ref().and_then(|it| it.behind_since.clone());
@@ -131,8 +131,8 @@ fn last_reset(
     })
 }
 
-fn reset_move(partition: &Partition, from: Option<i64>, to: Option<i64>) -> ResetMove {
-    ResetMove { topic: partition.topic.clone(), partition: partition.index, from, to }
+fn reset_move(partition: &TopicPartition, from: Option<i64>, to: Option<i64>) -> ResetMove {
+    ResetMove { topic: partition.topic.clone(), partition: partition.partition, from, to }
 }
 
 /// Returns the phase of the reset and its message.
@@ -156,7 +156,7 @@ fn phase(
         ResetPlan::Apply(changes) => changes,
     };
     if let Some(result) = &outcome.reset {
-        let phase = verify(changes, result.is_duplicate, observed);
+        let phase = verify(changes, result.already_done, observed);
         return (phase, overwritten_hint(phase));
     }
     match (&outcome.failure, reset.when_active) {

@@ -16,7 +16,7 @@ const INTERNAL_TOPICS: [&str; 3] =
 ///
 /// # Errors
 /// If a request fails.
-pub(super) async fn add_replacement_voters(
+pub(crate) async fn add_replacement_voters(
     admin: &Admin,
     leaving: &BTreeSet<i32>,
     new_voters: &BTreeSet<i32>,

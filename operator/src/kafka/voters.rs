@@ -11,7 +11,7 @@ use client::{Admin, Error};
 ///
 /// # Errors
 /// If a broker does not catch up, or a request fails.
-pub(super) async fn add_voters(admin: &Admin, ids: &BTreeSet<i32>) -> Result<(), Error> {
+pub(crate) async fn add_voters(admin: &Admin, ids: &BTreeSet<i32>) -> Result<(), Error> {
     for id in ids {
         let mut quorum = admin.describe_quorum().await?;
         let brokers = admin.describe_brokers().await?;

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use client::Admin;
 use crds::cluster::{ClusterReason, VolumePolicy};
 use crds::{Cluster, Key, Kind, Resource};
 use k8s_openapi::api::core::v1::Pod;
@@ -32,7 +33,7 @@ use kube::core::{DynamicObject, ObjectMeta};
 use world::World;
 
 use crate::cluster::render;
-use crate::kafka::{Admin, AdminError};
+use crate::kafka::AdminError;
 use crate::now::Now;
 use crate::platform::{
     BrokerFailure, Event, Limits, Platform, PlatformError, PlatformFuture, Resources,
@@ -285,8 +286,8 @@ impl Platform for Kubernetes {
         Some(self.render_inputs(cluster).cluster_id)
     }
 
-    fn admin(&self, cluster: &Key) -> Result<Rc<dyn Admin>, AdminError> {
-        Ok(Rc::new(self.admin_client(cluster)?))
+    fn admin(&self, cluster: &Key) -> Result<Admin, AdminError> {
+        self.admin_client(cluster)
     }
 
     fn security(&self) -> Option<&dyn SecurityPlatform> {

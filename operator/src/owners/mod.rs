@@ -8,13 +8,15 @@ mod plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use client::Admin;
 use client::admin::protection::{Claim, Object, ObjectKind, Owner, Ownership};
+use client::admin::schemas::escape;
 use crds::{Key, Resource};
 use imbl::ordmap::DiffItem;
 
 use self::plan::Declarations;
 pub(crate) use self::plan::{declared_object, owner};
-use crate::kafka::{Admin, AdminError};
+use crate::kafka::AdminError;
 use crate::platform::{Platform, ResourceMap, Resources};
 
 /// How often all owners are read again, because a restore or a recovery may have changed them.
@@ -51,7 +53,7 @@ pub(crate) struct Owners {
 pub(crate) struct Target<'a> {
     pub(crate) key: &'a Key,
     pub(crate) id: &'a str,
-    pub(crate) admin: &'a dyn Admin,
+    pub(crate) admin: &'a Admin,
 }
 
 impl Owners {
@@ -72,7 +74,7 @@ impl Owners {
         {
             Some(owners) => owners,
             None => {
-                let recorded = target.admin.owners().await?;
+                let recorded = target.admin.latest_owners().await?;
                 if let Some(recorded) = &recorded {
                     forget_deleted_objects(target.admin, recorded, reloads).await?;
                 }
@@ -104,7 +106,7 @@ impl Owners {
             declarations.claim(it, recorded.get(it), |namespace| platform.watches(namespace))
         });
         let claims: Vec<_> = claims.collect();
-        let refusals = target.admin.alter_owners(claims.clone()).await?;
+        let refusals = target.admin.alter_owners(&claims).await?;
         for (claim, refusal) in claims.into_iter().zip(refusals) {
             match (claim.ownership, refusal) {
                 (Some(wanted), Some(refusal)) => {
@@ -143,7 +145,7 @@ fn changed_objects(old: &ResourceMap, new: &ResourceMap) -> Vec<Object> {
 /// A protected group or subject that outlives its resource keeps its owner until it is deleted too. Each reload checks
 /// the next few of them.
 async fn forget_deleted_objects(
-    admin: &dyn Admin,
+    admin: &Admin,
     recorded: &BTreeMap<Object, Ownership>,
     reloads: usize,
 ) -> Result<(), AdminError> {
@@ -158,8 +160,10 @@ async fn forget_deleted_objects(
     {
         let name = object.name.to_string();
         let exists = match object.kind {
-            ObjectKind::Group => admin.describe_group(name).await.map(|it| it.is_some()),
-            _ => admin.has_subject(name).await,
+            ObjectKind::Group => {
+                admin.describe_group(&name).await.map(|it| it.is_some()).map_err(AdminError::from)
+            }
+            _ => has_subject(admin, &name).await,
         };
         match exists {
             Ok(false) => claims.push(Claim {
@@ -173,5 +177,17 @@ async fn forget_deleted_objects(
             Ok(true) | Err(_) => {}
         }
     }
-    admin.alter_owners(claims).await.map(drop)
+    admin.alter_owners(&claims).await?;
+    Ok(())
+}
+
+/// Whether a subject has a version, even a soft-deleted one.
+async fn has_subject(admin: &Admin, subject: &str) -> Result<bool, AdminError> {
+    const SUBJECT_NOT_FOUND: i64 = 40401;
+    let target = format!("/subjects/{}/versions?deleted=true", escape(subject));
+    match admin.registry("GET", &target, &serde_json::Value::Null).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.code() == Some(SUBJECT_NOT_FOUND) => Ok(false),
+        Err(error) => Err(AdminError::Unreachable(error.to_string())),
+    }
 }

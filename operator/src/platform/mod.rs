@@ -8,10 +8,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use client::Admin;
 use crds::cluster::ListenerStatus;
 use crds::{Cluster, Key, Resource};
 
-use crate::kafka::{Admin, AdminError};
+use crate::kafka::AdminError;
 use crate::security::SecurityPlatform;
 
 mod connect;
@@ -128,7 +129,7 @@ pub trait Platform {
     ///
     /// # Errors
     /// [`AdminError::Unreachable`] if no broker can be contacted at present.
-    fn admin(&self, cluster: &Key) -> Result<Rc<dyn Admin>, AdminError>;
+    fn admin(&self, cluster: &Key) -> Result<Admin, AdminError>;
 
     /// Ensures that a resource is not removed before [`Self::remove_finalizer`], so that its
     /// deletion policy runs first. Idempotent. A platform that removes resources only in that call

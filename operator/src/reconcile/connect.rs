@@ -15,6 +15,7 @@ use crate::connect::rest::Rest;
 use crate::connect::revisions::{self, Published};
 use crate::connect::start::StartGuard;
 use crate::connect::{Problem, client, dependents, login, platform_problem, settings, survey};
+use crate::kafka::AdminError;
 use crate::now::Now;
 use crate::platform::{ConnectPlatform, Platform, PlatformError, Resources, Workers};
 use crate::security::SecurityPlatform;
@@ -43,7 +44,11 @@ async fn group_refusal(platform: &dyn Platform, connect: &Connect) -> Option<Pro
     let admin = platform
         .admin(&crds::resource::cluster_key(&connect.spec.cluster_ref, &connect.metadata))
         .ok()?;
-    match admin.refusal(Object::new(ObjectKind::Group, group), Change::Adopt).await {
+    match admin
+        .latest_refusal(&Object::new(ObjectKind::Group, group), Change::Adopt)
+        .await
+        .map_err(AdminError::from)
+    {
         Ok(refusal) => {
             refusal.map(|it| (ConnectReason::Conflict, format!("{it}; hint: use another groupId")))
         }

@@ -26,7 +26,7 @@ pub(super) async fn reconcile(
     {
         plan = waiting;
     }
-    let outcome = consumer_group::apply(group, &plan, admin.as_deref(), platform).await;
+    let outcome = consumer_group::apply(group, &plan, admin.as_ref(), platform).await;
     if outcome.applied.contains(&consumer_group::Step::RemoveFinalizer) {
         return ReconcileResult {
             requeue: Requeue::Settled,
@@ -69,8 +69,7 @@ pub(super) async fn reconcile(
         let key = crds::resource::key(Kind::ConsumerGroup, &group.metadata);
         emit_events(platform, &key, &old.conditions, &status.conditions);
         if let (Some(lag), Some(admin)) = (&mut status.lag, &lag_admin) {
-            let since =
-                consumer_group::oldest_unread_timestamp(&observed.positions, admin.as_ref()).await;
+            let since = consumer_group::oldest_unread_timestamp(&observed.positions, admin).await;
             lag.behind_since = since.map(rfc3339);
         }
         let mut new = group.clone();

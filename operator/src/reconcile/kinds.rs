@@ -1,8 +1,9 @@
 //! Everything that the scheduler needs to know about resource kinds.
 
-use std::rc::Rc;
 use std::time::Duration;
 
+use client::Admin;
+use client::admin::protection::Change;
 use crds::{Key, Kind, Resource};
 use error_report::ErrorReport;
 
@@ -10,7 +11,6 @@ use super::status::emit_retained;
 use super::{ReconcileResult, Requeue};
 use crate::cluster::{self, ClusterState};
 use crate::consumer_group::Progress;
-use crate::kafka::{Admin, Change};
 use crate::now::Now;
 use crate::owners::{Standing, declared_object};
 use crate::platform::{Platform, Resources};
@@ -20,7 +20,7 @@ use crate::topic::TopicChanges;
 
 /// The observed state of a Cluster for its dependent resources, with a client if its brokers are
 /// reachable.
-pub(super) type ParentState = (ClusterState, Option<Rc<dyn Admin>>);
+pub(super) type ParentState = (ClusterState, Option<Admin>);
 
 /// The state kept for a resource between reconciliations.
 #[derive(Default)]
@@ -45,7 +45,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) async fn refresh(&mut self, admin: Option<&dyn Admin>, now: Now) {
+    pub(super) async fn refresh(&mut self, admin: Option<&Admin>, now: Now) {
         self.topics.refresh(admin, now).await;
     }
 
@@ -108,7 +108,11 @@ async fn retention(
     }
     let admin = parent?.1.as_ref()?;
     // If this fails, the brokers still refuse the deletion itself, and the next reconcile asks again.
-    admin.refusal(declared_object(resource)?, Change::Delete).await.ok()?.map(Retention::Refused)
+    admin
+        .latest_refusal(&declared_object(resource)?, Change::Delete)
+        .await
+        .ok()?
+        .map(Retention::Refused)
 }
 
 /// Ensures the resource's finalizer, applies the rules of [`tenancy`], then runs the reconciler of its kind.

@@ -214,7 +214,7 @@ impl Reconciler {
         for cluster in clusters {
             let (state, admin) = self.observe_and_record_owners(&cluster, resources, now).await;
             let changes = self.changes.entry(cluster.clone()).or_default();
-            changes.refresh(admin.as_deref(), now).await;
+            changes.refresh(admin.as_ref(), now).await;
             self.queue.apply(&cluster, changes, now.tick, self.platform.limits().resync_period);
             parents.insert(cluster, RefCell::new((state, admin)));
         }
@@ -231,7 +231,7 @@ impl Reconciler {
         let previous = self.owners.remove(key);
         let observed = kinds::observe_parent(key, resources, self.platform.as_ref()).await;
         let (ClusterState::Ready { id, .. }, Some(admin)) = &observed else { return observed };
-        let target = Target { key, id, admin: admin.as_ref() };
+        let target = Target { key, id, admin };
         match Owners::update(previous, target, resources, self.platform.as_ref(), now.tick).await {
             Ok(owners) => {
                 self.owners.insert(key.clone(), owners);

@@ -26,14 +26,15 @@ pub(super) async fn reconcile(
         plan.rejections.iter().any(|it| it.reason == TopicReason::RecreatedExternally);
     if let Some((admin, found)) =
         admin.as_ref().zip(observed.topic.as_ref()).filter(|_| is_replaced)
-        && admin.was_undeleted(found.id.clone()).await == Ok(true)
+        && let Ok(id) = found.id.parse()
+        && admin.was_undeleted(id).await == Ok(true)
     {
         let new = Topic { status: Some(topic::before_adoption(topic)), ..topic.clone() };
         state.is_creating = false;
         let written = write_status(platform, Resource::Topic(Box::new(new)), state, now).await;
         return ReconcileResult { requeue: Requeue::Soon, written, ..ReconcileResult::RETRY };
     }
-    let mut outcome = topic::apply(topic, &plan, admin.as_deref(), platform).await;
+    let mut outcome = topic::apply(topic, &plan, admin.as_ref(), platform).await;
     outcome.created_earlier =
         state.is_creating && topic.status.as_ref().is_none_or(|it| it.topic_id.is_none());
     state.is_creating = outcome.created_earlier

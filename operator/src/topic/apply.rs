@@ -1,18 +1,20 @@
 //! Executes the steps of a Topic's plan in order, stopping at the first failure.
 
+use client::Admin;
+use client::admin::ConfigResource;
 use crds::resource::cluster_key;
 use crds::topic::TopicReason;
 use crds::{Key, Topic};
 
 use super::{Outcome, Plan, Rejection, Step};
-use crate::kafka::{Admin, AdminError, RejectionKind};
+use crate::kafka::{AdminError, RejectionKind, topics, unless_done};
 use crate::platform::Platform;
 
 /// Executes `plan`. `admin` may be `None` if no step needs it.
 pub async fn apply(
     topic: &Topic,
     plan: &Plan,
-    admin: Option<&dyn Admin>,
+    admin: Option<&Admin>,
     platform: &dyn Platform,
 ) -> Outcome {
     let mut outcome = Outcome::default();
@@ -42,7 +44,7 @@ fn is_in_doubt(error: &AdminError) -> bool {
 async fn execute(
     topic: &Topic,
     step: &Step,
-    admin: Option<&dyn Admin>,
+    admin: Option<&Admin>,
     platform: &dyn Platform,
 ) -> Result<(), (Rejection, bool)> {
     let definite_failure = |reason, message| (Rejection { reason, message }, false);
@@ -61,14 +63,21 @@ async fn execute(
     };
     let name = topic.topic_name();
     match step {
-        Step::Create(new_topic) => admin.create_topic(new_topic.clone()).await,
-        Step::AddPartitions { to } => admin.create_partitions(name, *to).await,
-        Step::SetReplicas { to } => admin.set_replicas(name, *to).await,
-        Step::SetConfig(changes) => admin.alter_topic_config(name, changes.clone()).await,
+        Step::Create(new_topic) => {
+            admin.create_topic(new_topic, false).await.map(drop).map_err(AdminError::from)
+        }
+        Step::AddPartitions { to } => {
+            admin.create_partitions(&name, *to, false).await.map_err(AdminError::from)
+        }
+        Step::SetReplicas { to } => topics::set_replicas(admin, name, *to).await,
+        Step::SetConfig(changes) => admin
+            .alter_configs(&ConfigResource::Topic(name), changes, false)
+            .await
+            .map_err(AdminError::from),
         Step::Delete { topic_id } => {
             let cluster = cluster_key(&topic.spec.cluster_ref, &topic.metadata);
             match platform.cluster_exists(&cluster).await {
-                Ok(true) => admin.delete_topic(topic_id.clone()).await,
+                Ok(true) => delete(admin, topic_id).await,
                 // A topic is not deleted if its Cluster is being deleted.
                 Ok(false) => Ok(()),
                 Err(error) => {
@@ -79,6 +88,15 @@ async fn execute(
         Step::RemoveFinalizer => Ok(()),
     }
     .map_err(|error| (to_rejection(&error), is_in_doubt(&error)))
+}
+
+/// Deletes the topic with this ID. Succeeds if it does not exist.
+async fn delete(admin: &Admin, topic_id: &str) -> Result<(), AdminError> {
+    let Ok(id) = topic_id.parse() else {
+        let message = format!("{topic_id:?} is not a topic id");
+        return Err(AdminError::rejected(RejectionKind::UnknownTopic, message));
+    };
+    unless_done(admin.delete_topic_by_id(id).await, RejectionKind::UnknownTopic)
 }
 
 pub(super) fn to_rejection(error: &AdminError) -> Rejection {

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use client::Admin;
+use client::admin::ChangedTopics;
 use crds::Topic;
 
 use super::plan::recorded_id;
-use crate::kafka::{Admin, ChangedTopics};
 use crate::now::Now;
 
 /// How often all topics are reconciled regardless of the reported changes. A change could be
@@ -24,7 +25,7 @@ pub(crate) struct TopicChanges {
 impl TopicChanges {
     /// Fetches the changes since the last call. `admin` is the client for the brokers, if they are
     /// reachable.
-    pub(crate) async fn refresh(&mut self, admin: Option<&dyn Admin>, now: Now) {
+    pub(crate) async fn refresh(&mut self, admin: Option<&Admin>, now: Now) {
         if now.tick >= self.next_full_resync {
             (self.reported, self.next_full_resync) = (None, now.tick + FULL_RESYNC_PERIOD);
         }

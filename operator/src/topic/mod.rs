@@ -6,13 +6,15 @@
 //! | `changes.rs` | Detects which topics need a reconcile |
 //! | `observe.rs` | Reads the topic, its configuration, its cluster and its limits |
 //! | `plan.rs` | Computes the steps and rejections; pure |
-//! | `apply.rs` | Executes the steps in order, through `kafka::Admin` |
+//! | `apply.rs` | Executes the steps in order |
 //! | `status.rs` | Computes the status; pure |
 
 use std::collections::BTreeMap;
 
+use client::admin::{ConfigEntry, NewTopic};
+
 use crate::cluster::ClusterState;
-use crate::kafka::{AdminError, NewTopic, Setting, TopicDescription};
+use crate::kafka::{AdminError, TopicDescription};
 
 mod apply;
 mod changes;
@@ -36,7 +38,7 @@ pub struct Observed {
     /// The topic, if it exists.
     pub topic: Option<TopicDescription>,
     /// The topic's configuration; empty if it does not exist.
-    pub config: BTreeMap<String, Setting>,
+    pub config: BTreeMap<String, ConfigEntry>,
     /// The number of partitions that are being reassigned. Read only if the replication factor
     /// differs from the spec.
     pub reassigning: i32,

@@ -1,14 +1,15 @@
 //! Reads the state that planning a Topic needs.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
+use client::Admin;
+use client::admin::ConfigResource;
 use crds::Topic;
 use crds::resource::cluster_key;
 
 use super::Observed;
 use crate::cluster::ClusterState;
-use crate::kafka::{Admin, AdminError, TopicDescription};
+use crate::kafka::{AdminError, TopicDescription, saturating_i32, topics};
 use crate::platform::Resources;
 use crate::tenancy::limits::Budget;
 
@@ -21,7 +22,7 @@ pub async fn observe(
     topic: &Topic,
     cluster: ClusterState,
     resources: &Resources,
-    admin: Option<Rc<dyn Admin>>,
+    admin: Option<Admin>,
 ) -> Result<Observed, AdminError> {
     let mut observed = Observed::from_cluster(cluster);
     let cluster = resources.cluster(&cluster_key(&topic.spec.cluster_ref, &topic.metadata));
@@ -32,27 +33,32 @@ pub async fn observe(
     });
     if let Some(admin) = admin {
         let name = topic.topic_name();
-        observed.topic = admin.describe_topics(BTreeSet::from([name.clone()])).await?.remove(&name);
+        observed.topic =
+            topics::describe(&admin, BTreeSet::from([name.clone()])).await?.remove(&name);
         if observed.topic.is_some() {
-            observed.config = admin.topic_config(name.clone()).await?;
+            observed.config =
+                admin.describe_configs(&ConfigResource::Topic(name.clone()), false).await?;
         }
         if observed.topic.as_ref().is_some_and(|description| replicas_differ(topic, description)) {
-            observed.reassigning = admin.reassigning_partitions(name).await?;
+            let moving = admin.list_reassignments().await?;
+            observed.reassigning =
+                saturating_i32(moving.keys().filter(|it| it.topic == name).count());
         }
         let upcoming = super::plan::upcoming_creation(topic, &observed);
         if let Some(budget) = Budget::for_topic(topic, resources)
             && (upcoming.is_some() || super::plan::may_grow(topic, &observed))
         {
-            let existing = admin.topic_sizes(&|name| budget.counts(name)).await?;
+            let existing = topics::sizes(&admin, |name| budget.counts(name)).await?;
             observed.over_limit = budget.check(topic, &existing).err();
             if observed.topic.is_none() && observed.over_limit.is_none() {
-                observed.over_limit = budget.check_kept(&admin.kept_topics().await?).err();
+                observed.over_limit =
+                    budget.check_kept(&topics::deleted_sizes(&admin).await?).err();
             }
         }
         if let Some(new_topic) = upcoming
-            && let Err(error) = admin.validate_topic(new_topic).await
+            && let Err(error) = admin.create_topic(&new_topic, true).await
         {
-            observed.refusal = Some(super::apply::to_rejection(&error));
+            observed.refusal = Some(super::apply::to_rejection(&error.into()));
         }
     }
     Ok(observed)

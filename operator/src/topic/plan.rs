@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use client::admin::{ConfigSource, NewTopic};
 use crds::Topic;
 use crds::connect::CONNECT_LABEL;
 use crds::topic::{ConfigPolicy, ExistingPolicy, TopicDeletionPolicy, TopicReason};
@@ -12,7 +13,7 @@ use crds::topic::{ConfigPolicy, ExistingPolicy, TopicDeletionPolicy, TopicReason
 use super::observe::replicas_differ;
 use super::{Observed, Plan, Rejection, Step, settings};
 use crate::cluster::ClusterState;
-use crate::kafka::{NewTopic, TopicDescription};
+use crate::kafka::TopicDescription;
 use crate::tenancy::DenialReason;
 
 /// Returns the steps that bring the topic in line with the spec.
@@ -111,8 +112,9 @@ fn new_topic(topic: &Topic, config: BTreeMap<String, String>) -> NewTopic {
     NewTopic {
         name: topic.topic_name(),
         partitions: topic.spec.partitions,
-        replicas: topic.spec.replicas,
-        config,
+        // The CRD schema allows at most 15. A value that overflows could not be satisfied either.
+        replicas: topic.spec.replicas.map(|it| i16::try_from(it).unwrap_or(i16::MAX)),
+        configs: config,
     }
 }
 
@@ -184,7 +186,10 @@ fn config_changes(
     let mut changes: BTreeMap<String, Option<String>> = settings
         .iter()
         .filter(|(key, value)| {
-            !observed.config.get(*key).is_some_and(|it| it.is_override && it.value == **value)
+            !observed.config.get(*key).is_some_and(|it| {
+                it.source == ConfigSource::Topic
+                    && it.value.as_deref().unwrap_or_default() == *value
+            })
         })
         .map(|(key, value)| (key.clone(), Some(value.clone())))
         .collect();
@@ -193,7 +198,7 @@ fn config_changes(
         ConfigPolicy::Strict => {
             let unlisted = observed.config.iter().filter(|(key, setting)| {
                 // A mirror's retention and compaction protect the copied records, so they are not drift.
-                setting.is_override
+                setting.source == ConfigSource::Topic
                     && !setting.is_mirrored
                     && *key != "klamm.deletion.protection"
                     && !settings.contains_key(*key)
@@ -244,7 +249,10 @@ fn ownership_conflict(
 /// A Connect's Topics are compacted. Adopting another topic by mistake would delete its records.
 fn would_compact_foreign_records(topic: &Topic, observed: &Observed) -> bool {
     topic.metadata.labels.as_ref().is_some_and(|it| it.contains_key(CONNECT_LABEL))
-        && observed.config.get("cleanup.policy").is_none_or(|it| it.value != "compact")
+        && observed
+            .config
+            .get("cleanup.policy")
+            .is_none_or(|it| it.value.as_deref() != Some("compact"))
 }
 
 /// Plans the deletion. The topic is deleted only if its ID is the one that this resource recorded.

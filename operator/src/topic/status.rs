@@ -1,5 +1,6 @@
 //! Computes the status of a Topic. Performs no I/O.
 
+use client::admin::ConfigSource;
 use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
 use crds::topic::{CONFIG_LEFTOVER, Drift, ExistingPolicy, RECORDS_LOST, TopicReason};
 use crds::{Topic, TopicStatus};
@@ -123,7 +124,7 @@ fn record_leftover_config(status: &mut TopicStatus, topic: &Topic, observed: &Ob
         topic.spec.config_policy == crds::topic::ConfigPolicy::Merge
             && !declared.contains_key(*key)
             && !topic.spec.unmanaged_config.contains(key)
-            && observed.config.get(*key).is_some_and(|it| it.is_override)
+            && observed.config.get(*key).is_some_and(|it| it.source == ConfigSource::Topic)
     };
     status.leftover_config = status
         .leftover_config

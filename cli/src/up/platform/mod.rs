@@ -18,7 +18,7 @@ use operator::platform::{
     BrokerFailure, Event, Limits, PlatformError, PlatformFuture, RunningBrokers,
 };
 use operator::security::{ActiveSecurity, SecurityPlatform};
-use operator::{Admin, AdminError, Now, Platform};
+use operator::{AdminError, Now, Platform};
 use serde_json::json;
 use world::World;
 use world::tasks::{Pool, blocking};
@@ -665,8 +665,8 @@ impl Platform for LocalPlatform {
         })
     }
 
-    fn admin(&self, cluster: &Key) -> Result<Rc<dyn Admin>, AdminError> {
-        Ok(Rc::new(self.admin_client(cluster)?))
+    fn admin(&self, cluster: &Key) -> Result<client::Admin, AdminError> {
+        self.admin_client(cluster)
     }
 
     fn security(&self) -> Option<&dyn SecurityPlatform> {

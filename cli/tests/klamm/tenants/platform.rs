@@ -134,8 +134,8 @@ impl Platform for MemoryPlatform {
         done(())
     }
 
-    fn admin(&self, _: &Key) -> Result<Rc<dyn operator::Admin>, AdminError> {
-        Ok(Rc::new(self.admin.clone()))
+    fn admin(&self, _: &Key) -> Result<client::Admin, AdminError> {
+        Ok(self.admin.clone())
     }
 
     fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
