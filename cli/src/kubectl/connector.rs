@@ -1,15 +1,14 @@
 //! `kubectl klamm connector`: reaches a Connector's workers through a port forward. It needs no access to their Cluster.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use crds::connect::CONNECT_LABEL;
 use crds::{Connect, Connector};
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use operator::connect::{REST_PORT, login};
+use operator::kubernetes::objects::{Object as _, PodExt as _};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::forward;
-use super::runner::{Kubectl, name_of, text};
+use super::runner::{Kubectl, parse};
 use crate::commands::connector::{self, ConnectorCommand};
 use crate::failure::Failure;
 
@@ -24,29 +23,27 @@ pub(super) fn run(kubectl: &Kubectl, command: &ConnectorCommand) -> Result<(), F
     let key = connector.connect_key();
     let kubectl = &kubectl.in_namespace(&key.namespace);
     let connect: Connect = get(kubectl, "connects.klamm.io", &key.name)?;
-    let is_ready_worker = |pod: &&Value| {
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        pod["metadata"]["ownerReferences"][0]["name"] == connect.object_name()
-            && pod["metadata"]["deletionTimestamp"].is_null()
-            && conditions
-                .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    let is_ready_worker = |pod: &Pod| {
+        let owner = pod.metadata.owner_references.iter().flatten().next();
+        pod.is_serving() && owner.is_some_and(|it| it.name == connect.object_name())
     };
     let pods = kubectl.get(&["pods", "-l", &format!("{CONNECT_LABEL}={}", key.name)])?;
-    let Some(pod) = pods.iter().find(is_ready_worker) else {
+    let Some(pod) = pods.iter().filter_map(|pod| parse(pod).ok()).find(is_ready_worker) else {
         let hint = format!("see `kubectl describe connects.klamm.io {}`", key.name);
         return Err(Failure::new(format!("{key} has no ready worker")).hint(hint));
     };
     let mut password = None;
     // An older operator generates none.
     if connect.has_rest_login()
-        && let Some(secret) =
-            kubectl.get(&["secret", &login::secret_name(&connect), "--ignore-not-found"])?.pop()
+        && let Some(secret) = kubectl
+            .get_as::<Secret>(&["secret", &login::secret_name(&connect), "--ignore-not-found"])?
+            .pop()
     {
         let bytes =
-            STANDARD.decode(text(&secret["data"][login::PASSWORD_KEY])).map_err(Failure::new)?;
+            secret.data.and_then(|mut data| data.remove(login::PASSWORD_KEY)).unwrap_or_default().0;
         password = Some(String::from_utf8_lossy(&bytes).into_owned());
     }
-    forward::with_pod(kubectl, &name_of(pod), REST_PORT, |port| {
+    forward::with_pod(kubectl, pod.name(), REST_PORT, |port| {
         connector::run(command, &connector, port, password)
     })
 }

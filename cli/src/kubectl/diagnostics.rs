@@ -6,11 +6,13 @@
 use crds::{Condition, Kind};
 use diagnostics::facts::http::{self, MetricsPage};
 use diagnostics::facts::{Facts, ResourceFacts};
+use k8s_openapi::api::core::v1::Pod;
 use operator::cluster::render::{CLUSTER_LABEL, HTTP_PORT};
+use operator::kubernetes::objects::{Object as _, PodExt as _};
 use serde_json::Value;
 
 use super::forward::{self, OtherAddresses};
-use super::runner::{Kubectl, is_observed, name_of, text};
+use super::runner::{Kubectl, is_observed, name_of, parse, text};
 use crate::collect::CollectArgs;
 use crate::commands::doctor::{self, ExamineArgs};
 use crate::failure::Failure;
@@ -21,7 +23,7 @@ pub(super) struct Diagnostics {
     pub(super) facts: Facts,
     /// The Cluster and the resources that refer to it.
     pub(super) resources: Vec<Value>,
-    /// The brokers' pods.
+    /// The brokers' pods, with all of their fields.
     pub(super) pods: Vec<Value>,
     /// The pod name and metrics page of each pod that could be scraped.
     pub(super) pages: Vec<(String, String)>,
@@ -98,7 +100,10 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &CollectArgs) -> 
     for pod in &pods {
         let name = name_of(pod);
         let page = metrics(kubectl, &name);
-        add_pod_facts(&mut facts, cluster, pod, page.as_ref().ok());
+        match parse(pod) {
+            Ok(pod) => add_pod_facts(&mut facts, cluster, &pod, page.as_ref().ok()),
+            Err(failure) => facts.record_unknown(&format!("the pod {name}"), &failure.message()),
+        }
         match page {
             Ok(page) => pages.push((name, page.text)),
             Err(failure) => {
@@ -124,16 +129,13 @@ pub(super) fn metrics(kubectl: &Kubectl, pod: &str) -> Result<MetricsPage, Failu
 }
 
 /// Adds a pod's image, fenced state and metrics to the facts of its broker.
-fn add_pod_facts(facts: &mut Facts, cluster: &Value, pod: &Value, page: Option<&MetricsPage>) {
+fn add_pod_facts(facts: &mut Facts, cluster: &Value, pod: &Pod, page: Option<&MetricsPage>) {
     let mut brokers = cluster["status"]["brokers"].as_array().into_iter().flatten();
-    let name = name_of(pod);
-    let Some(broker_status) = brokers.find(|it| text(&it["pod"]) == name) else { return };
+    let Some(broker_status) = brokers.find(|it| it["pod"] == pod.name()) else { return };
     let id = broker_status["id"].as_i64().and_then(|id| i32::try_from(id).ok());
     let Some(broker) = id.and_then(|id| facts.brokers.get_mut(&id)) else { return };
     broker.is_fenced_by_user = broker_status["state"] == "Fenced";
-    let mut containers = pod["spec"]["containers"].as_array().into_iter().flatten();
-    let container = containers.find(|it| it["name"] == "broker");
-    broker.image = container.map(|it| text(&it["image"]).to_owned());
+    broker.image = pod.broker().and_then(|it| it.image.clone());
     if let Some(page) = page {
         page.apply_to(broker);
     }
@@ -169,7 +171,7 @@ mod tests {
         let brokers = [(7, BrokerFacts::default())].into();
         let mut facts = Facts { brokers, ..Default::default() };
         let page = MetricsPage { text: String::new(), clock_ahead_ms: Some(9) };
-        add_pod_facts(&mut facts, &cluster, &pod, Some(&page));
+        add_pod_facts(&mut facts, &cluster, &parse(&pod).unwrap(), Some(&page));
         assert_eq!(facts.brokers[&7].image.as_deref(), Some("klamm:2"));
         assert_eq!(facts.brokers[&7].clock_ahead_ms, Some(9));
         assert!(facts.brokers[&7].is_fenced_by_user);

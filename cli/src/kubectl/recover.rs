@@ -1,6 +1,8 @@
 //! `kubectl klamm recover`: fences a surviving voter, runs `klamm cluster recover` on its volume, and starts it again.
 
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use operator::cluster::render::{FENCE_ANNOTATION, FENCED};
+use operator::kubernetes::objects::PodExt as _;
 use serde_json::Value;
 
 use super::fence::{annotate, check_no_other_fence};
@@ -73,7 +75,7 @@ fn check_state(cluster: &Value) -> Result<(), Failure> {
 fn check_access(kubectl: &Kubectl, cluster: &Value, pod: &str, broker: i64) -> Result<(), Failure> {
     check_no_other_fence(cluster, broker)?;
     kubectl
-        .get(&["pod", pod, "--ignore-not-found"])?
+        .get_as::<Pod>(&["pod", pod, "--ignore-not-found"])?
         .iter()
         .try_for_each(|it| check_owner(it, cluster))?;
     let object = format!("pods/{pod}");
@@ -100,9 +102,10 @@ fn restart(
     let change = if is_fenced { format!("={}", args.broker) } else { "-".to_owned() };
     annotate(kubectl, cluster, &format!("{FENCE_ANNOTATION}{change}"))?;
     args.wait.until_zero(1, "settings", || {
-        let files = kubectl.get(&["configmap", &format!("{}-brokers", name_of(cluster))])?;
-        let has_fence =
-            files.iter().any(|it| text(&it["data"][format!("{pod}.properties")]).contains(FENCED));
+        let files = kubectl
+            .get_as::<ConfigMap>(&["configmap", &format!("{}-brokers", name_of(cluster))])?;
+        let file = files.first().and_then(|it| it.data.as_ref()?.get(&format!("{pod}.properties")));
+        let has_fence = file.is_some_and(|it| it.contains(FENCED));
         Ok(u64::from(has_fence != is_fenced))
     })?;
     kubectl.reload(cluster)?;
@@ -111,8 +114,8 @@ fn restart(
         return Ok(());
     }
     args.wait.until_zero(1, "pods", || {
-        let pods = kubectl.get(&["pod", pod, "--ignore-not-found"])?;
-        Ok(u64::from(!pods.iter().any(|it| it["status"]["phase"] == "Running")))
+        let pods = kubectl.get_as::<Pod>(&["pod", pod, "--ignore-not-found"])?;
+        Ok(u64::from(!pods.iter().any(|it| it.phase() == Some("Running"))))
     })
 }
 

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use client::admin::{BrokerDetails, ImpactKind, RestartCheckResult};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::Value;
 
 use super::forward::{self, OtherAddresses};
@@ -50,21 +51,19 @@ fn replace(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(),
     let pod = pods_of(cluster, &[i64::from(id)])?.concat();
     let claim = format!("data-{pod}");
     // Read the objects first, so that only these are deleted and not any replacements.
-    let mut objects = Vec::new();
-    for (plural, name) in [("persistentvolumeclaims", &claim), ("pods", &pod)] {
-        let current = kubectl.get(&[plural, name, "--ignore-not-found"])?;
-        current.iter().try_for_each(|object| check_owner(object, cluster))?;
-        objects.extend(current.into_iter().map(|object| (plural, object)));
-    }
+    let claims: Vec<PersistentVolumeClaim> =
+        kubectl.get_as(&["persistentvolumeclaims", &claim, "--ignore-not-found"])?;
+    claims.iter().try_for_each(|claim| check_owner(claim, cluster))?;
+    let pods: Vec<Pod> = kubectl.get_as(&["pods", &pod, "--ignore-not-found"])?;
+    pods.iter().try_for_each(|pod| check_owner(pod, cluster))?;
     // Bootstrap from all brokers, because the one being replaced may be unresponsive.
     let connect = ConnectionArgs::plaintext(forward::addresses(cluster));
     let before = session::run(check_replaceable(&connect, args))?;
     if before.is_some() {
         session::run(acquire_lease(&connect, id))?;
     }
-    for (plural, object) in &objects {
-        kubectl.delete(plural, object)?;
-    }
+    claims.iter().try_for_each(|claim| kubectl.delete("persistentvolumeclaims", claim))?;
+    pods.iter().try_for_each(|pod| kubectl.delete("pods", pod))?;
     if !args.wait.is_wanted {
         return output::advice(format_args!(
             "replacing the disk of broker {id}; follow the progress with `kubectl klamm cluster \

@@ -3,10 +3,14 @@
 
 use std::fmt::Write as _;
 
+use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
+use operator::kubernetes::objects::{ContainerExt as _, Object as _, PodExt as _};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::diagnostics::{self, Diagnostics};
-use super::runner::{Kubectl, name_of, text};
+use super::runner::{Kubectl, name_of, parse};
 use crate::commands::report::{Bundle, ReportArgs};
 use crate::failure::Failure;
 use crate::output::Table;
@@ -54,7 +58,8 @@ pub(super) fn run(
         bundle.add_text(&format!("metrics/{pod}.txt"), page)?;
     }
     bundle.add_json("kubernetes/klamm.json", &resources)?;
-    bundle.add_text("kubernetes/pods.txt", &format_restarts(&pods))?;
+    let brokers = parse_each(&pods, &mut bundle);
+    bundle.add_text("kubernetes/pods.txt", &format_restarts(&brokers))?;
     bundle.add_json("kubernetes/pods.json", &pods)?;
     for kind in KINDS {
         match kubectl.get(&[kind, "-l", &diagnostics::selector(cluster)]) {
@@ -63,11 +68,14 @@ pub(super) fn run(
         }
     }
     match kubectl.get(&["events"]) {
-        Ok(events) => bundle
-            .add_text("kubernetes/events.txt", &format_events(&events, cluster, &resources))?,
+        Ok(events) => {
+            let events = parse_each(&events, &mut bundle);
+            bundle
+                .add_text("kubernetes/events.txt", &format_events(&events, cluster, &resources))?;
+        }
         Err(failure) => bundle.record_missing("the events", &failure.message()),
     }
-    add_logs(kubectl, &pods, &mut bundle)?;
+    add_logs(kubectl, &brokers, &mut bundle)?;
     let kubectl = kubectl.in_namespace(&args.operator_namespace);
     match kubectl.get(&["pods", "-l", OPERATOR_SELECTOR]) {
         Ok(operators) => {
@@ -86,24 +94,35 @@ pub(super) fn run(
                     }
                 }
             }
-            add_logs(&kubectl, &operators, &mut bundle)?;
+            add_logs(&kubectl, &parse_each(&operators, &mut bundle), &mut bundle)?;
         }
         Err(failure) => bundle.record_missing("the operator", &failure.message()),
     }
     args.report.finish_bundle(bundle, &facts)
 }
 
+/// Reads objects as their type, and notes in the bundle those that cannot be.
+fn parse_each<T: DeserializeOwned>(objects: &[Value], bundle: &mut Bundle) -> Vec<T> {
+    let mut parsed = Vec::new();
+    for object in objects {
+        match parse(object) {
+            Ok(object) => parsed.push(object),
+            Err(failure) => bundle.record_missing(&name_of(object), &failure.message()),
+        }
+    }
+    parsed
+}
+
 /// Adds the logs of the pods' containers, including those from before the last restart.
-fn add_logs(kubectl: &Kubectl, pods: &[Value], bundle: &mut Bundle) -> Result<(), Failure> {
+fn add_logs(kubectl: &Kubectl, pods: &[Pod], bundle: &mut Bundle) -> Result<(), Failure> {
     for pod in pods {
-        let name = name_of(pod);
-        for container in pod["status"]["containerStatuses"].as_array().into_iter().flatten() {
-            let container_name = text(&container["name"]);
-            let has_restarted = container["restartCount"].as_i64() > Some(0);
+        let name = pod.name();
+        for container in pod.container_statuses() {
+            let container_name = container.name.as_str();
+            let has_restarted = container.restart_count > 0;
             let variants = [("", None), (".previous", Some("--previous"))];
             for (suffix, flag) in variants.into_iter().take(1 + usize::from(has_restarted)) {
-                let mut arguments =
-                    vec!["logs", name.as_str(), "-c", container_name, LOG_TAIL_FLAG];
+                let mut arguments = vec!["logs", name, "-c", container_name, LOG_TAIL_FLAG];
                 arguments.extend(flag);
                 match kubectl.run(&arguments) {
                     Ok(log) => {
@@ -137,25 +156,24 @@ fn tail(log: &str) -> &str {
 }
 
 /// Formats each container's start time, restart count and last termination.
-fn format_restarts(pods: &[Value]) -> String {
+fn format_restarts(pods: &[Pod]) -> String {
     let mut table = Table::new(&["POD", "NODE", "STARTED", "RESTARTS", "LAST TERMINATION"]);
     for pod in pods {
-        for container in pod["status"]["containerStatuses"].as_array().into_iter().flatten() {
-            let terminated = &container["lastState"]["terminated"];
-            let termination = match terminated.is_null() {
-                true => "-".to_owned(),
-                false => format!(
-                    "{} with exit code {} at {}",
-                    text(&terminated["reason"]),
-                    terminated["exitCode"],
-                    text(&terminated["finishedAt"])
-                ),
-            };
+        for container in pod.container_statuses() {
+            let termination = container.previous_exit().map_or("-".to_owned(), |exit| {
+                let (reason, time) = (text(&exit.reason), format_time(&exit.finished_at));
+                format!(
+                    "{reason} with exit code {} at {}",
+                    exit.exit_code,
+                    time.unwrap_or_default()
+                )
+            });
+            let running = container.state.as_ref().and_then(|it| it.running.as_ref());
             table.row([
-                format!("{}/{}", name_of(pod), text(&container["name"])),
-                text(&pod["spec"]["nodeName"]).to_owned(),
-                text(&container["state"]["running"]["startedAt"]).to_owned(),
-                container["restartCount"].to_string(),
+                format!("{}/{}", pod.name(), container.name),
+                pod.node_name().unwrap_or_default().to_owned(),
+                running.and_then(|it| format_time(&it.started_at)).unwrap_or_default(),
+                container.restart_count.to_string(),
                 termination,
             ]);
         }
@@ -163,34 +181,43 @@ fn format_restarts(pods: &[Value]) -> String {
     table.lines().join("\n") + "\n"
 }
 
+fn text(field: &Option<String>) -> &str {
+    field.as_deref().unwrap_or_default()
+}
+
+fn format_time(time: &Option<Time>) -> Option<String> {
+    time.as_ref().map(|time| time.0.to_string())
+}
+
+/// Returns when an Event last occurred, in the form in which Kubernetes gives it.
+fn last_seen(event: &Event) -> String {
+    let precise = |time: &Option<MicroTime>| time.as_ref().map(|time| format!("{:.6}", time.0));
+    let time = event.series.as_ref().and_then(|series| precise(&series.last_observed_time));
+    time.or_else(|| format_time(&event.last_timestamp))
+        .or_else(|| precise(&event.event_time))
+        .or_else(|| format_time(&event.metadata.creation_timestamp))
+        .unwrap_or_default()
+}
+
 /// Formats the Events of a Cluster, its objects and its resources, oldest first.
-fn format_events(events: &[Value], cluster: &Value, resources: &[Value]) -> String {
+fn format_events(events: &[Event], cluster: &Value, resources: &[Value]) -> String {
     let cluster = name_of(cluster);
     let names: Vec<String> = resources.iter().map(name_of).collect();
-    let is_relevant = |event: &&Value| {
-        let name = text(&event["involvedObject"]["name"]);
+    let is_relevant = |event: &&Event| {
+        let name = text(&event.involved_object.name);
         let after_cluster_name = name.strip_prefix("data-").unwrap_or(name).strip_prefix(&cluster);
         let is_part =
             after_cluster_name.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
         is_part || names.iter().any(|it| it == name)
     };
-    let time = |event: &Value| {
-        let times = [
-            &event["series"]["lastObservedTime"],
-            &event["lastTimestamp"],
-            &event["eventTime"],
-            &event["metadata"]["creationTimestamp"],
-        ];
-        times.into_iter().map(text).find(|time| !time.is_empty()).unwrap_or_default().to_owned()
-    };
-    let mut events: Vec<(String, &Value)> =
-        events.iter().filter(is_relevant).map(|event| (time(event), event)).collect();
+    let mut events: Vec<(String, &Event)> =
+        events.iter().filter(is_relevant).map(|event| (last_seen(event), event)).collect();
     events.sort_by(|a, b| a.0.cmp(&b.0));
     let mut output = String::new();
     for (time, event) in events {
-        let (object, type_) = (&event["involvedObject"], text(&event["type"]));
-        let (kind, name) = (text(&object["kind"]), text(&object["name"]));
-        let (reason, message) = (text(&event["reason"]), text(&event["message"]));
+        let (object, type_) = (&event.involved_object, text(&event.type_));
+        let (kind, name) = (text(&object.kind), text(&object.name));
+        let (reason, message) = (text(&event.reason), text(&event.message));
         // Writing to a `String` cannot fail.
         let _ = writeln!(output, "{time} {type_} {kind} {name} {reason}: {message}");
     }
@@ -206,10 +233,11 @@ mod tests {
     #[test]
     fn events_are_filtered_by_cluster_and_sorted_by_time() {
         let event = |at: &str, kind: &str, name: &str| {
-            json!({
-                "involvedObject": { "kind": kind, "name": name }, "lastTimestamp": at,
+            let event = json!({
+                "involvedObject": { "kind": kind, "name": name }, "lastTimestamp": format!("2026-01-01T00:00:0{at}Z"),
                 "type": "Normal", "reason": "Seen", "message": "it was seen",
-            })
+            });
+            parse(&event).unwrap()
         };
         let events = [
             event("3", "Pod", "demo-0"),
@@ -239,18 +267,19 @@ mod tests {
 
     #[test]
     fn restarts_show_the_last_termination() {
-        let terminated = json!({ "reason": "OOMKilled", "exitCode": 137, "finishedAt": "09:00" });
+        let terminated =
+            json!({ "reason": "OOMKilled", "exitCode": 137, "finishedAt": "2026-01-01T09:00:00Z" });
         let container = json!({
             "name": "broker", "restartCount": 2, "lastState": { "terminated": terminated },
-            "state": { "running": { "startedAt": "09:01" } },
+            "state": { "running": { "startedAt": "2026-01-01T09:01:00Z" } },
         });
         let pod = json!({
             "metadata": { "name": "demo-0" }, "spec": { "nodeName": "n1" },
             "status": { "containerStatuses": [container] },
         });
-        let output = format_restarts(&[pod]);
+        let output = format_restarts(&[parse(&pod).unwrap()]);
         let words: Vec<&str> =
             output.lines().nth(1).unwrap_or_default().split_whitespace().collect();
-        assert_eq!(words[..5], ["demo-0/broker", "n1", "09:01", "2", "OOMKilled"]);
+        assert_eq!(words[..5], ["demo-0/broker", "n1", "2026-01-01T09:01:00Z", "2", "OOMKilled"]);
     }
 }

@@ -2,6 +2,8 @@
 //! when the quorum can spare it. The Cluster's spec is unchanged, and a re-created pod has no
 //! annotation.
 
+use k8s_openapi::api::core::v1::Pod;
+use operator::kubernetes::objects::{Object as _, PodExt as _};
 use serde_json::Value;
 
 use super::runner::{Kubectl, name_of};
@@ -29,7 +31,7 @@ pub(super) struct RestartArgs {
 /// Annotates the pods and, if requested, waits until all have been replaced and are ready.
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RestartArgs) -> Result<(), Failure> {
     let pods = pods_of(cluster, &args.brokers)?;
-    let before = pod_states(kubectl, &pods)?;
+    let before = existing_pods(kubectl, &pods)?;
     let mut annotate = vec!["annotate", "pod", "--overwrite"];
     annotate.extend(pods.iter().map(String::as_str));
     annotate.push(RESTART_ANNOTATION);
@@ -37,11 +39,10 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RestartArgs) -> Res
     if !args.wait.is_wanted {
         return output::line(format_args!("{} will be restarted", pods.join(", ")));
     }
-    let is_new =
-        |(uid, is_ready): &(String, bool)| *is_ready && !before.iter().any(|it| it.0 == *uid);
+    let is_new = |pod: &Pod| pod.is_ready() && !before.iter().any(|it| it.uid() == pod.uid());
     args.wait.until_zero(pods.len() as u64, "brokers", || {
         kubectl.reload(cluster)?;
-        let restarted = pod_states(kubectl, &pods)?.iter().filter(|pod| is_new(pod)).count();
+        let restarted = existing_pods(kubectl, &pods)?.iter().filter(|pod| is_new(pod)).count();
         Ok((pods.len() - restarted) as u64)
     })?;
     output::line(format_args!("restarted {}", pods.join(", ")))
@@ -71,15 +72,9 @@ pub(super) fn pods_of(cluster: &Value, ids: &[i64]) -> Result<Vec<String>, Failu
     ids.iter().map(require_pod).collect()
 }
 
-/// Returns the UID and readiness of each named pod that exists.
-fn pod_states(kubectl: &Kubectl, pods: &[String]) -> Result<Vec<(String, bool)>, Failure> {
+/// Returns each named pod that exists.
+fn existing_pods(kubectl: &Kubectl, pods: &[String]) -> Result<Vec<Pod>, Failure> {
     let mut get = vec!["pods", "--ignore-not-found"];
     get.extend(pods.iter().map(String::as_str));
-    let is_ready = |pod: &Value| {
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
-    };
-    let objects = kubectl.get(&get)?;
-    let uid = |pod: &Value| Some((pod["metadata"]["uid"].as_str()?.to_owned(), is_ready(pod)));
-    Ok(objects.iter().filter_map(uid).collect())
+    kubectl.get_as(&get)
 }

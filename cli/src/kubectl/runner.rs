@@ -1,11 +1,16 @@
 //! Accesses the API server by running kubectl, which applies the user's contexts, credentials,
 //! plugins and proxies.
+//!
+//! Kubernetes' own kinds are read as `k8s-openapi` types. Klamm's resources stay JSON, because the
+//! operator that wrote them may be older or newer than the plugin.
 
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 
 use crds::Kind;
 use operator::cluster::render::CLUSTER_LABEL;
+use operator::kubernetes::objects::Object;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::failure::{self, Failure};
@@ -131,6 +136,14 @@ impl Kubectl {
         })
     }
 
+    /// Like [`Self::get`], for a command that needs each of the objects as its type.
+    pub(super) fn get_as<T: DeserializeOwned>(
+        &self,
+        arguments: &[&str],
+    ) -> Result<Vec<T>, Failure> {
+        self.get(arguments)?.iter().map(parse).collect()
+    }
+
     /// Runs `kubectl ARGUMENTS` and returns its standard output.
     pub(super) fn run(&self, arguments: &[&str]) -> Result<Vec<u8>, Failure> {
         self.run_with_input(arguments, "")
@@ -138,12 +151,10 @@ impl Kubectl {
 
     /// Deletes an object of the core group by its UID, so that a replacement with the same name is
     /// not deleted.
-    pub(super) fn delete(&self, plural: &str, object: &Value) -> Result<(), Failure> {
-        let meta = &object["metadata"];
-        let namespace = meta["namespace"].as_str().unwrap_or("default");
-        let path = format!("/api/v1/namespaces/{namespace}/{plural}/{}", name_of(object));
+    pub(super) fn delete(&self, plural: &str, object: &dyn Object) -> Result<(), Failure> {
+        let path = format!("/api/v1/namespaces/{}/{plural}/{}", object.namespace(), object.name());
         let options = json!({
-            "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "uid": meta["uid"] },
+            "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "uid": object.uid() },
         });
         self.run_with_input(&["delete", "--raw", &path, "-f", "-"], &options.to_string()).map(drop)
     }
@@ -257,6 +268,13 @@ impl Kubectl {
     }
 }
 
+/// Reads an object as its type.
+pub(super) fn parse<T: DeserializeOwned>(object: &Value) -> Result<T, Failure> {
+    T::deserialize(object).map_err(|error| {
+        Failure::new(format!("cannot parse {} {}: {error}", text(&object["kind"]), name_of(object)))
+    })
+}
+
 /// Whether the resource's `clusterRef` refers to `cluster`.
 fn refers_to(resource: &Value, cluster: &Value) -> bool {
     let (cluster_ref, metadata) = (&resource["spec"]["clusterRef"], &cluster["metadata"]);
@@ -270,14 +288,14 @@ pub(super) fn is_observed(resource: &Value) -> bool {
 }
 
 /// Fails unless a pod or claim is the Cluster's. Its name alone may also fit another Cluster or StatefulSet.
-pub(super) fn check_owner(object: &Value, cluster: &Value) -> Result<(), Failure> {
-    if object["metadata"]["labels"][CLUSTER_LABEL] == cluster["metadata"]["name"] {
+pub(super) fn check_owner(object: &dyn Object, cluster: &Value) -> Result<(), Failure> {
+    if object.label(CLUSTER_LABEL) == Some(&name_of(cluster)) {
         return Ok(());
     }
     let message = format!(
         "{} {} does not belong to Cluster {}",
-        text(&object["kind"]),
-        name_of(object),
+        object.kind(),
+        object.name(),
         name_of(cluster)
     );
     Err(Failure::new(message).hint(format!("check its label {CLUSTER_LABEL}; if another application uses the name, give the Cluster a different one")))
@@ -320,6 +338,7 @@ mod tests {
     fn claim_with_a_fitting_name_may_be_of_another_cluster() {
         let claim =
             json!({ "metadata": { "name": "data-a-b-0", "labels": { CLUSTER_LABEL: "a" } } });
+        let claim: k8s_openapi::api::core::v1::PersistentVolumeClaim = parse(&claim).unwrap();
         assert!(check_owner(&claim, &json!({ "metadata": { "name": "a" } })).is_ok());
         assert!(check_owner(&claim, &json!({ "metadata": { "name": "a-b" } })).is_err());
     }
