@@ -248,34 +248,43 @@ fn ready_reason(
     if let Some(failure) = &outcome.failure {
         return (failure.reason, failure.message.clone());
     }
-    let failure = observed.running.as_ref().and_then(|it| it.failure.as_ref());
-    match failure {
-        Some(BrokerFailure::InvalidConfig(detail)) => {
-            return (ClusterReason::InvalidConfig, detail.clone());
-        }
-        Some(BrokerFailure::InvalidSpec(detail)) => {
-            return (ClusterReason::InvalidSpec, detail.clone());
-        }
-        Some(BrokerFailure::Forbidden(detail)) => {
-            return (ClusterReason::Forbidden, detail.clone());
-        }
-        Some(BrokerFailure::QuorumLost(detail)) => {
-            return (ClusterReason::QuorumLost, detail.clone());
-        }
-        Some(BrokerFailure::Draining(detail)) => return (ClusterReason::Draining, detail.clone()),
-        Some(BrokerFailure::PodRejected(detail)) => {
-            return (ClusterReason::PodRejected, detail.clone());
-        }
-        Some(BrokerFailure::VolumeUnavailable(detail)) => {
-            return (ClusterReason::VolumeUnavailable, detail.clone());
-        }
-        Some(BrokerFailure::Down(detail)) => return (ClusterReason::BrokerDown, detail.clone()),
-        Some(BrokerFailure::Starting(detail)) if has_lost_broker(cluster, observed) => {
-            return (ClusterReason::BrokerDown, detail.clone());
-        }
-        Some(BrokerFailure::Starting(detail)) => return (ClusterReason::Creating, detail.clone()),
-        None => {}
+    match observed.running.as_ref().and_then(|it| it.failure.as_ref()) {
+        Some(failure) => failure_reason(cluster, observed, failure),
+        None => availability_reason(cluster, observed, plan, outcome, ready_count),
     }
+}
+
+/// Returns the reason and message for a failure that the platform reports.
+fn failure_reason(
+    cluster: &Cluster,
+    observed: &Observed,
+    failure: &BrokerFailure,
+) -> (ClusterReason, String) {
+    let (reason, detail) = match failure {
+        BrokerFailure::InvalidConfig(detail) => (ClusterReason::InvalidConfig, detail),
+        BrokerFailure::InvalidSpec(detail) => (ClusterReason::InvalidSpec, detail),
+        BrokerFailure::Forbidden(detail) => (ClusterReason::Forbidden, detail),
+        BrokerFailure::QuorumLost(detail) => (ClusterReason::QuorumLost, detail),
+        BrokerFailure::Draining(detail) => (ClusterReason::Draining, detail),
+        BrokerFailure::PodRejected(detail) => (ClusterReason::PodRejected, detail),
+        BrokerFailure::VolumeUnavailable(detail) => (ClusterReason::VolumeUnavailable, detail),
+        BrokerFailure::Down(detail) => (ClusterReason::BrokerDown, detail),
+        BrokerFailure::Starting(detail) if has_lost_broker(cluster, observed) => {
+            (ClusterReason::BrokerDown, detail)
+        }
+        BrokerFailure::Starting(detail) => (ClusterReason::Creating, detail),
+    };
+    (reason, detail.clone())
+}
+
+/// Returns the reason and message of a Cluster in which nothing has failed, from how many brokers are ready.
+fn availability_reason(
+    cluster: &Cluster,
+    observed: &Observed,
+    plan: &Plan,
+    outcome: &Outcome,
+    ready_count: usize,
+) -> (ClusterReason, String) {
     let (desired, expected) =
         observed.running.as_ref().map_or((0, 0), |it| (it.count, it.expected_ready()));
     let expected = usize::try_from(expected).unwrap_or(0);
