@@ -18,7 +18,7 @@ use world::tasks::PeriodicYield;
 
 use crate::ids::PartitionId;
 use crate::log_reader::{LogReader, PartitionRead, Reader};
-use crate::memory::response_budget;
+use crate::memory::Share;
 use crate::partition::FetchIsolation;
 use crate::replica_manager::ReplicaManager;
 use crate::tier::TieredStorage;
@@ -51,7 +51,7 @@ struct Uploader {
 /// Runs the broker's uploader forever.
 pub(crate) async fn run(replicas: &Rc<ReplicaManager>, tiers: &Arc<TieredStorage>) {
     let world = replicas.node.world.clone();
-    let budget = response_budget(&replicas.node.state().settings.broker, &*world.disk) / 2;
+    let budget = Share::Staging.bytes(&replicas.node.state().settings.broker, &*world.disk);
     let uploader = Rc::new(Uploader {
         replicas: Rc::clone(replicas),
         tiers: Arc::clone(tiers),

@@ -30,7 +30,7 @@ use self::validation::{Progress, Validator};
 use self::write::{Source, Write};
 use crate::coordinator::GroupCoordinator;
 use crate::ids::PartitionId;
-use crate::memory::request_budget;
+use crate::memory::Share;
 use crate::partition::AppendRejection;
 use crate::registry::Registry;
 use crate::replica_manager::ReplicaManager;
@@ -75,7 +75,9 @@ impl Admission {
             transactions: Rc::clone(transactions),
             router,
             validator: Validator::new(Arc::clone(node), registry, decompressor),
-            budget: Budget::new(request_budget(&node.state().settings.broker, &*node.world.disk)),
+            budget: Budget::new(
+                Share::Requests.bytes(&node.state().settings.broker, &*node.world.disk),
+            ),
             queues: RefCell::default(),
         })
     }

@@ -13,7 +13,7 @@ use world::tasks::{Pool, blocking};
 
 use super::LogManager;
 use crate::data_dir;
-use crate::memory::journal_budget;
+use crate::memory::Share;
 use crate::node::Node;
 
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,7 +59,7 @@ impl JournalControl {
                 volume_bytes,
                 node.state().settings.broker.storage_limit_bytes,
             ),
-            buffer_bytes: journal_budget(&node.state().settings.broker, disk),
+            buffer_bytes: Share::Journal.bytes(&node.state().settings.broker, disk),
             damage,
             mode: Mutex::new(Mode::Inherited),
         }

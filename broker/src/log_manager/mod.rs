@@ -23,7 +23,7 @@ use world::tasks::{Pool, blocking};
 use self::corruption::CorruptReads;
 use self::journal::JournalControl;
 use self::storage_use::StorageUse;
-use crate::memory::{cleaner_budget, follower_budget, producer_budget, tail_budget};
+use crate::memory::Share;
 use crate::metadata::State;
 use crate::metrics::{Counter, Metrics};
 use crate::node::Node;
@@ -54,6 +54,8 @@ pub(crate) struct LogManager {
     pub(crate) tail_budget: usize,
     /// The memory for the responses of all replica fetchers.
     pub(crate) follower_budget: usize,
+    /// The memory for downloaded objects that other shards will need.
+    pub(crate) shared_download_budget: usize,
     pub(crate) write_offload_min_bytes: usize,
     /// The total bytes that leaders and followers have appended.
     pub(crate) appended_bytes: AtomicU64,
@@ -90,9 +92,12 @@ impl LogManager {
             storage: StorageUse::default(),
             disk_failure: DiskFailure::default(),
             cleaner_permit: Semaphore::new(1),
-            cleaner_budget: cleaner_budget(broker, disk),
-            tail_budget: tail_budget(broker, disk) / shard_count,
-            follower_budget: follower_budget(broker, disk),
+            // With a bucket, a local and a remote pass may run at the same time.
+            cleaner_budget: Share::Cleaner.bytes(broker, disk)
+                / (1 + usize::from(broker.tier_bucket.is_some())),
+            tail_budget: Share::TailCache.bytes(broker, disk) / shard_count,
+            follower_budget: Share::Followers.bytes(broker, disk),
+            shared_download_budget: Share::SharedDownloads.bytes(broker, disk),
             dir_owners: Mutex::default(),
             unmoved_strays: Mutex::default(),
             ignores_case: data_dir::ignores_case(disk, log_dir.path()),
@@ -105,10 +110,9 @@ impl LogManager {
     /// Prepares the directory for loading: moves stray partitions aside and drops their checkpoints.
     pub(crate) async fn prepare(&self, state: &State) -> Result<(), OpenError> {
         let checkpoints = strays::move_strays_aside(self, &state.image).await;
-        self.log_dir.limit_producer_memory(producer_budget(
-            &self.node.state().settings.broker,
-            &*self.node.world.disk,
-        ));
+        self.log_dir.limit_producer_memory(
+            Share::Producers.bytes(&self.node.state().settings.broker, &*self.node.world.disk),
+        );
         let log_dir = self.log_dir.clone();
         // A recreated log must not inherit the old start offset, which may be above all of its records.
         let write = move || log_dir.write_checkpoints(&checkpoints);

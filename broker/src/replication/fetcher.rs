@@ -228,7 +228,7 @@ impl Fetcher {
                 if self.key.via_bucket {
                     let has_other_shards = replicas.router.len() > 1;
                     let shared_bytes_max =
-                        if has_other_shards { replicas.logs.follower_budget / 2 } else { 0 };
+                        if has_other_shards { replicas.logs.shared_download_budget } else { 0 };
                     Box::pin(super::download::fill_in(
                         &self.remote_log.tiers,
                         &session,

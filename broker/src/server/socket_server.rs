@@ -15,7 +15,7 @@ use world::tasks::spawn_local;
 use super::authentication::{self, LOGIN_BYTES_MAX, Transport};
 use crate::api::{self, Apis, BETWEEN_BROKERS, ConnectionContext};
 use crate::controller::{ActiveController, connection_lost};
-use crate::memory::{MemoryBudget, MemoryPool, request_budget, response_budget};
+use crate::memory::{MemoryBudget, MemoryPool, Share};
 use crate::net::{
     self, AcceptedConnection, ConnectionQuotas, Limits, Migration, RejectReason, serve, until_true,
 };
@@ -54,8 +54,8 @@ impl SocketServer {
     pub(super) fn new(controller: &Arc<ActiveController>, shards: Router<Shard>) -> Self {
         let (node, state) = (Arc::clone(&controller.node), controller.node.state());
         let (broker, disk) = (&state.settings.broker, &*node.world.disk);
-        let request_memory = MemoryPool::new(request_budget(broker, disk));
-        let fetch_memory = MemoryBudget::new(response_budget(broker, disk));
+        let request_memory = MemoryPool::new(Share::Requests.bytes(broker, disk));
+        let fetch_memory = MemoryBudget::new(Share::Responses.bytes(broker, disk));
         let apis = Arc::new(Apis::new(Arc::clone(controller), fetch_memory));
         let connections =
             Arc::new(ConnectionQuotas::new(node.world.tasks.usage().map(|it| it.open_files_max)));

@@ -25,7 +25,7 @@ use crate::data_dir::DataDir;
 use crate::exporter::{Exporter, GroupLagCache, run_lag_monitor};
 use crate::lifecycle::Lifecycle;
 use crate::log_manager::{LogManager, journal};
-use crate::memory::{MemoryBudget, member_budget, offset_budget};
+use crate::memory::{MemoryBudget, Share};
 use crate::metadata::{AppliedMetadataOffset, Publisher, State};
 use crate::metrics::Metrics;
 use crate::node::Node;
@@ -91,19 +91,15 @@ pub(super) async fn start_broker(
     }
 
     let (registry, registry_tasks) = Registry::new(&node).unzip();
+    let budget =
+        |share: Share| MemoryBudget::new(share.bytes(&node.state().settings.broker, &*world.disk));
     let builder = ShardBuilder {
         registry,
         decompressor: Decompressor::new(Arc::clone(&node)),
         checkpoints: Arc::new(Checkpoints::new(Arc::clone(&logs), replicas.clone())),
-        group_memory: MemoryBudget::new(member_budget(&node.state().settings.broker, &*world.disk)),
-        offset_memory: MemoryBudget::new(offset_budget(
-            &node.state().settings.broker,
-            &*world.disk,
-        )),
-        transaction_memory: MemoryBudget::new(member_budget(
-            &node.state().settings.broker,
-            &*world.disk,
-        )),
+        group_memory: budget(Share::GroupMembers),
+        offset_memory: budget(Share::GroupOffsets),
+        transaction_memory: budget(Share::Transactions),
         throttles: Arc::default(),
         mirrors: Arc::default(),
         logs,

@@ -104,6 +104,7 @@ use self::requests::rates::Rates;
 use self::requests::window::Window;
 use self::requests::{BucketClient, BucketOperation};
 use crate::ids::PartitionId;
+use crate::memory::Share;
 use crate::metrics::Counter;
 use crate::node::Node;
 
@@ -188,7 +189,7 @@ impl TieredStorage {
         let (requests, executor) = BucketClient::new(world, bucket);
         let rates = Rates::default();
         rates.configure(settings);
-        let limits = Limits::new(crate::memory::tier_budget(settings, &*world.disk));
+        let limits = Limits::new(Share::TieredStorage.bytes(settings, &*world.disk));
         let tiers = Self {
             requests,
             rates,

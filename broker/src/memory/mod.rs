@@ -1,5 +1,5 @@
 //! Memory budgets for all data that a client can make the broker hold, including responses that it
-//! does not read.
+//! does not read. [`Share`] has their sizes.
 //!
 //! A request frame reserves memory before its buffer is allocated. When the pool is exhausted, the
 //! connection stops reading and TCP backpressure makes the client wait. No request is rejected, and
@@ -20,141 +20,18 @@
 //! The state of an idempotent producer is held for a day. When that budget is exhausted, the
 //! longest idle producers are evicted.
 
-use std::path::Path;
+mod shares;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
-use config::BrokerConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 use wire::ApiKey;
-use world::Disk;
 
 use crate::metrics::Counter;
 
-/// For cgroup v2 and v1: the controller's name in `/proc/self/cgroup`, its mount point, and the file with the limit.
-const CGROUPS: [(&str, &str, &str); 2] = [
-    ("", "/sys/fs/cgroup", "memory.max"),
-    ("memory", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
-];
-/// The upper limit of the default budget that requests, caches and queues share.
-const DEFAULT_MEMORY_MAX: i64 = 512 << 20;
-/// Without a limit, cgroup v1 reports a very large one.
-const UNLIMITED_MIN: i64 = 1 << 50;
-
-/// Returns the budget for request frames: `queued.max.request.bytes`, or else half of the total
-/// budget.
-pub(crate) fn request_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    let configured = broker.queued_max_request_bytes;
-    // In Kafka, 0 means unbounded. Taken literally, it would admit one request at a time, which
-    // could wait for others that are never read.
-    let bytes = if configured > 0 { configured } else { total_budget(broker, disk) / 2 };
-    usize::try_from(bytes).unwrap_or(usize::MAX)
-}
-
-/// Returns the budget for records in responses to consumers.
-pub(crate) fn response_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(total_budget(broker, disk) / 4).unwrap_or(usize::MAX)
-}
-
-/// Returns the budget for the records that this broker's followers have fetched but not written.
-pub(crate) fn follower_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(total_budget(broker, disk) / 4).unwrap_or(usize::MAX)
-}
-
-/// Returns the budget for the tail caches: `klamm.tail.cache.bytes`, scaled down on a small broker.
-/// A cached batch can keep a request of four times its size in memory.
-pub(crate) fn tail_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    let memory = total_budget(broker, disk);
-    let limit = if memory < DEFAULT_MEMORY_MAX { memory / 8 } else { i64::MAX };
-    usize::try_from(broker.tail_cache_bytes.min(limit)).unwrap_or(0)
-}
-
-/// Returns the budget for group members' metadata, which is small unless clients are malicious.
-pub(crate) fn member_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
-}
-
-/// The budget for groups and their committed offsets, which outlive the members.
-pub(crate) fn offset_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(total_budget(broker, disk) / 2).unwrap_or(usize::MAX)
-}
-
-/// Returns the budget for one compaction offset map. A local and a remote pass may run at the same
-/// time.
-pub(crate) fn cleaner_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    let tables = 1 + i64::from(broker.tier_bucket.is_some());
-    usize::try_from(total_budget(broker, disk) / 8 / tables).unwrap_or(usize::MAX)
-}
-
-/// Returns the budget for the state of idempotent producers, over all logs.
-pub(crate) fn producer_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
-}
-
-/// Returns the budget for records that are in the journal, but not in their segments yet.
-pub(crate) fn journal_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    usize::try_from(total_budget(broker, disk) / 8).unwrap_or(usize::MAX)
-}
-
-/// Returns the budget for transfers to and from the bucket, and its caches. Unlike the others, its default grows
-/// with the container's limit.
-pub(crate) fn tier_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
-    let bytes = match cgroup_limit(disk) {
-        _ if broker.memory_bytes > 0 => broker.memory_bytes / 2,
-        Some(limit) if limit < UNLIMITED_MIN => limit / 4,
-        _ => DEFAULT_MEMORY_MAX / 2,
-    };
-    usize::try_from(bytes).unwrap_or(usize::MAX)
-}
-
-fn total_budget(broker: &BrokerConfig, disk: &dyn Disk) -> i64 {
-    if broker.memory_bytes > 0 { broker.memory_bytes } else { default_budget(disk) }
-}
-
-/// Returns the total budget if none is configured: half of the container's memory limit, up to
-/// [`DEFAULT_MEMORY_MAX`].
-fn default_budget(disk: &dyn Disk) -> i64 {
-    budget_for_limit(cgroup_limit(disk))
-}
-
-/// The limit for the metadata's estimated memory.
-#[derive(Clone, Copy)]
-pub(crate) struct MetadataBudget {
-    default: i64,
-}
-
-impl MetadataBudget {
-    pub(crate) fn new(disk: &dyn Disk) -> Self {
-        let limit = cgroup_limit(disk).filter(|it| *it < UNLIMITED_MIN);
-        Self { default: limit.map_or(4 << 30, |it| it / 4) }
-    }
-
-    pub(crate) fn limit(self, broker: &BrokerConfig) -> u64 {
-        let configured = broker.metadata_memory_bytes;
-        (if configured > 0 { configured } else { self.default }).unsigned_abs()
-    }
-}
-
-fn cgroup_limit(disk: &dyn Disk) -> Option<i64> {
-    let read = |path: &Path| String::from_utf8(disk.read(path).ok()?).ok();
-    let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    // A container's cgroup is at the mount point. A system service's cgroup is in a subdirectory,
-    // and any parent cgroup may set the limit.
-    let files = CGROUPS.iter().flat_map(|(controller, mount, file)| {
-        let path = cgroups
-            .lines()
-            .find_map(|line| line.split_once(':')?.1.strip_prefix(controller)?.strip_prefix(":/"));
-        Path::new(path.unwrap_or(""))
-            .ancestors()
-            .map(move |it| Path::new(mount).join(it).join(file))
-    });
-    files.filter_map(|file| read(&file)?.trim().parse().ok()).min()
-}
-
-fn budget_for_limit(limit: Option<i64>) -> i64 {
-    limit.map_or(DEFAULT_MEMORY_MAX, |limit| (limit / 2).clamp(1, DEFAULT_MEMORY_MAX))
-}
+pub(crate) use shares::{MetadataBudget, Share};
 
 /// Memory is counted in units of this size, so that a 32-bit permit count covers any budget.
 const UNIT_BYTES: usize = 1024;
@@ -370,34 +247,10 @@ impl SubPool {
 
 #[cfg(test)]
 mod tests {
-    use config::{Properties, Settings};
-    use world::real::RealDisk;
-
-    use super::{DEFAULT_MEMORY_MAX, MemoryBudget, MemoryPool, budget_for_limit, request_budget};
+    use super::{MemoryBudget, MemoryPool};
 
     const PRODUCE: i16 = 0;
     const FETCH: i16 = 1;
-
-    #[test]
-    fn non_positive_queued_max_request_bytes_uses_the_default_budget() {
-        for (configured, budget) in [("-1", 500), ("0", 500), ("300", 300)] {
-            let settings =
-                [("klamm.memory.bytes", "1000"), ("queued.max.request.bytes", configured)];
-            let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
-            let settings = Settings::resolve(Properties::from(settings)).unwrap();
-            let disk = RealDisk::new("boot_id".into());
-            assert_eq!(request_budget(&settings.broker, &disk), budget, "{configured}");
-        }
-    }
-
-    #[test]
-    fn default_budget_is_half_of_the_container_limit() {
-        assert_eq!(budget_for_limit(Some(128 << 20)), 64 << 20);
-        // cgroup v1 reports the absence of a limit as a very large number.
-        for unlimited in [None, Some(i64::MAX - 4095), Some(64 << 30)] {
-            assert_eq!(budget_for_limit(unlimited), DEFAULT_MEMORY_MAX);
-        }
-    }
 
     #[test]
     fn exhausted_pool_admits_nothing_until_memory_is_released() {
