@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use super::{LATEST, RELEASES, features, fixture, http, recorded_checkout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const JSON_COMMANDS: [&str; 25] = [
+const JSON_COMMANDS: [&str; 28] = [
     "consume t -g g -e",
     "cluster status",
     "cluster brokers",
@@ -48,6 +48,9 @@ const JSON_COMMANDS: [&str; 25] = [
     "mirror verify m",
     "mirror check --source SOURCE --topics mirrored",
     "cost --watch 1s",
+    "topic list --deleted",
+    "group describe queue",
+    "redrive dlq.queue t --dry-run",
 ];
 /// Requests to the schema registry, ordered so that each succeeds.
 const REGISTRY_REQUESTS: [&str; 30] = [
@@ -184,6 +187,15 @@ fn collect_from_console(cluster: &Cluster, names: &mut Names) -> Result<()> {
     Ok(())
 }
 
+fn add_deleted_topic_and_dead_letter(cluster: &Cluster) -> Result<()> {
+    cluster.run_klamm("cluster config -c klamm.deleted.topic.retention.ms=3600000")?;
+    cluster.run_klamm("topic create deleted -p 1")?;
+    cluster.run_klamm("topic delete deleted")?;
+    cluster.create_dead_letter_topic("queue")?;
+    cluster.configure_queue("queue", &[])?;
+    cluster.klamm(&["consume", "t", "-g", "queue", "--queue", "-e", "--exec", "exit 65"]).map(drop)
+}
+
 fn collect_from_broker(names: &mut Names) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let registry = SocketAddr::from(([127, 0, 0, 1], free_port()?));
@@ -203,6 +215,7 @@ fn collect_from_broker(names: &mut Names) -> Result<()> {
     let input = tempfile::NamedTempFile::new()?;
     fs::write(&input, "key:value\n")?;
     cluster.run_klamm(&format!("produce t -K : -H a=b -f {}", input.path().display()))?;
+    add_deleted_topic_and_dead_letter(&cluster)?;
     let source = Cluster::start(1, &[SECOND_CLUSTER])?;
     source.run_klamm("topic create mirrored -p 1")?;
     source.produce("mirrored", "value\n")?;

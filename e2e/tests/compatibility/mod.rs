@@ -8,12 +8,15 @@
 mod authorization;
 mod batches;
 mod contexts;
+mod deleted_topics;
 mod features;
 mod http;
 mod interface;
+mod journal;
 mod local;
 mod mirrors;
 mod padding;
+mod queues;
 mod stored;
 
 use std::path::{Path, PathBuf};
@@ -24,7 +27,7 @@ use e2e::cache;
 use tempfile::TempDir;
 
 /// The released commits, oldest first. Only the last one is recorded.
-const RELEASES: [&str; 3] = ["40eba7d", "a4001cd8", "9820c811"];
+const RELEASES: [&str; 4] = ["40eba7d", "a4001cd8", "9820c811", "bdb6aba6"];
 const LATEST: &str = RELEASES[RELEASES.len() - 1];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
