@@ -26,6 +26,7 @@ mod readme;
 #[expect(dead_code, unreachable_pub, reason = "shared with two libraries")]
 mod results;
 mod simulate;
+mod stats;
 mod suite;
 mod tidy;
 
@@ -47,6 +48,7 @@ enum Command {
     Test(suite::Args),
     /// Check the repository conventions: layers, sizes, names, handlers, dependencies.
     Tidy,
+    Stats(stats::Args),
     Codegen(codegen::Args),
     /// Run many simulator seeds with an optimized build. The first build is slow.
     #[command(alias = "storm")]
@@ -88,6 +90,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Codegen(args) => codegen::run(&args),
         Command::Timings => suite::timings(root),
         Command::Tidy => tidy::run(root),
+        Command::Stats(args) => stats::run(root, &args),
         Command::Test(args) => suite::run(root, &args),
         Command::Bench(args) => catalog::bench(root, args.arguments),
         Command::Check(args) => catalog::check(root, args.arguments),
