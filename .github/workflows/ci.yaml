@@ -8,15 +8,23 @@ jobs:
   test:
     strategy:
       fail-fast: false
-      matrix: { os: [ubuntu-24.04, ubuntu-24.04-arm] }
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm]
+        # Together these are all stages of `cargo xtask test`, which a test of xtask checks.
+        stages:
+          - format tidy codegen scripts alerts lint
+          - build unit slow portable tools
+          - simulate
+          - clients pages
+          - kubernetes
     runs-on: ${{ matrix.os }}
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
-        with: { cache: test }
+        with: { cache: "test ${{ matrix.stages }}" }
       # Network namespaces, cgroups and the Kubernetes testbed need root.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run test ${{ matrix.stages }}
       - name: Make the cache readable
         if: always()
         run: sudo chown -R "$USER" ~/.cache/klamm ~/.cargo

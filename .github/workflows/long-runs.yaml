@@ -31,6 +31,8 @@ jobs:
           - name: simulate
             arguments: --via-bucket --brokers 3 --jobs 4 --seeds ${{ github.run_number }}00000..${{ github.run_number }}20000
           - { name: test, arguments: scheduled }
+          - { name: check, arguments: dashboards }
+          - { name: check, arguments: dashboards --alerts }
           - { name: timings, arguments: "" }
           - { name: exactly-once, arguments: "" }
           - { name: schemas, arguments: "" }
@@ -63,6 +65,8 @@ jobs:
         with: { cache: long-runs }
       - if: matrix.name == 'exactly-once'
         run: sudo apt-get update && sudo apt-get install --yes postgresql
+      - if: contains(matrix.arguments, '--alerts')
+        run: sudo apt-get update && sudo apt-get install --yes strace
       - if: matrix.name == 'e2e'
         run: sudo apt-get update && sudo apt-get install --yes haproxy postgresql
       - if: matrix.name == 'seaweedfs'

@@ -1,4 +1,4 @@
-# `promtool test rules brokers_test.yaml`; `cargo xtask check dashboards` does so too.
+# `promtool test rules brokers_test.yaml`; `cargo xtask test alerts` does so too.
 rule_files: [brokers.yaml]
 evaluation_interval: 1m
 tests:

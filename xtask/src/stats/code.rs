@@ -126,7 +126,8 @@ fn field_type(line: &str) -> Option<&str> {
 /// Returns the type of an inherent `impl` block that starts in this line.
 fn implemented_type(line: &str) -> Option<&str> {
     let rest = line.strip_prefix("impl").filter(|it| !it.contains(" for "))?;
-    let name = if rest.starts_with('<') { rest.split_once("> ")?.1 } else { rest.strip_prefix(' ')? };
+    let name =
+        if rest.starts_with('<') { rest.split_once("> ")?.1 } else { rest.strip_prefix(' ')? };
     Some(identifier(name))
 }
 
@@ -166,7 +167,10 @@ impl Drop for Log<'_> {{
         let mut sizes = Sizes::default();
         sizes.add("storage", &code);
         assert_eq!(sizes.types[&("storage", "Unit")], TypeSize::default());
-        assert_eq!(sizes.types[&("storage", "Log")], TypeSize { fields: 2, booleans: 1, methods: 2 });
+        assert_eq!(
+            sizes.types[&("storage", "Log")],
+            TypeSize { fields: 2, booleans: 1, methods: 2 }
+        );
         assert_eq!((sizes.long_functions, sizes.assertions), (1, 1));
     }
 }

@@ -31,7 +31,8 @@ pub(super) fn rows(files: &[File]) -> Vec<Row> {
         entries.filter(|(heading, _)| endings.iter().any(|it| heading.ends_with(it))).count()
     };
     let findings = product(|path| path.contains("/findings/")).flat_map(finding_names);
-    let rules = files.iter().filter(|it| it.path.starts_with("charts/") && it.path.contains("/rules/"));
+    let rules =
+        files.iter().filter(|it| it.path.starts_with("charts/") && it.path.contains("/rules/"));
     let alerts: usize = rules.map(|it| it.text.matches("- alert: ").count()).sum();
     let is_private_api =
         |it: &&File| it.path.starts_with("crates/wire/specs/") && it.path.ends_with("Request.json");
@@ -68,7 +69,8 @@ fn entries(page: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// Counts each flag once per meaning, although many commands share some.
 fn flag_count(page: &str) -> usize {
-    let options = page.lines().filter(|line| line.starts_with("      --") || line.starts_with("  -"));
+    let options =
+        page.lines().filter(|line| line.starts_with("      --") || line.starts_with("  -"));
     let meanings = options.filter_map(|line| {
         let words = line[line.find("--")?..].split_whitespace();
         // The description is wrapped at different words, so only its start is compared.
@@ -81,7 +83,9 @@ fn flag_count(page: &str) -> usize {
 fn finding_names(code: &str) -> impl Iterator<Item = &str> {
     let is_name = |text: &&str| {
         text.contains('-')
-            && text.split('-').all(|word| !word.is_empty() && word.bytes().all(|it| it.is_ascii_lowercase()))
+            && text
+                .split('-')
+                .all(|word| !word.is_empty() && word.bytes().all(|it| it.is_ascii_lowercase()))
     };
     code.lines().flat_map(|line| line.split('"').skip(1).step_by(2)).filter(is_name)
 }
@@ -100,8 +104,10 @@ mod tests {
 
     #[test]
     fn entries_have_the_heading_above_them() {
-        let page = "### Topic spec\n| Field |\n| `partitions` | 1 |\n## Settings\n### `a.b`\n### `c`\n";
-        let expected = [("### Topic spec", "partitions"), ("## Settings", "a.b"), ("## Settings", "c")];
+        let page =
+            "### Topic spec\n| Field |\n| `partitions` | 1 |\n## Settings\n### `a.b`\n### `c`\n";
+        let expected =
+            [("### Topic spec", "partitions"), ("## Settings", "a.b"), ("## Settings", "c")];
         assert_eq!(entries(page).collect::<Vec<_>>(), expected);
     }
 

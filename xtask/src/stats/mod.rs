@@ -75,7 +75,8 @@ fn read_commit(root: &Path, commit: &str, dir: Option<&str>) -> Result<Vec<File>
         .context("cannot run git")?;
     ensure!(listed.status.success(), "git knows no commit {commit}");
     let listed = String::from_utf8(listed.stdout)?;
-    let is_counted = |path: &str| [".rs", ".md", ".yaml", ".json"].iter().any(|it| path.ends_with(it));
+    let is_counted =
+        |path: &str| [".rs", ".md", ".yaml", ".json"].iter().any(|it| path.ends_with(it));
     let entries = listed.lines().filter_map(|line| line.split_once(' '));
     let entries: Vec<_> = entries.filter(|(_, path)| is_counted(path)).collect();
     ensure!(!entries.is_empty(), "{commit} has no code under {}", dir.unwrap_or("."));

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::queue::{Job, Load};
+use super::queue::{Job, Load, Outcome};
 use super::{BENCHMARKS, ROOT, SCHEDULED, UNOPTIMIZED};
 
 /// Prefixes of the `directory/target` names of test executables that never wait in real time.
@@ -46,6 +46,38 @@ const LOADS: &[(&str, Load)] = &[
     ("limits::a_broker_with_128_mib", Load::Exclusive),
 ];
 
+/// A build whose tests become jobs when it ends.
+#[derive(Clone, Copy)]
+pub(super) enum Build {
+    /// All programs and tests but the simulator's, without optimization.
+    Workspace,
+    /// The simulator and the model checker, with optimization.
+    Simulator,
+}
+
+impl Build {
+    /// Returns the build that a job was, if any.
+    pub(super) fn of(outcome: &Outcome) -> Option<Self> {
+        let is_it = |build: &Self| outcome.stage == "build" && outcome.name == build.name();
+        [Self::Workspace, Self::Simulator].into_iter().find(is_it)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Workspace => "workspace",
+            Self::Simulator => "simulator",
+        }
+    }
+
+    fn cargo_arguments(self) -> Vec<&'static str> {
+        let selection = match self {
+            Self::Workspace => UNOPTIMIZED,
+            Self::Simulator => ["--profile=checked", "--package=sim", "--package=model"],
+        };
+        [["build", "--bins", "--tests"], selection].concat()
+    }
+}
+
 pub(super) struct Jobs<'a> {
     root: &'a Path,
     /// Read before the build replaces the running program.
@@ -83,6 +115,12 @@ impl<'a> Jobs<'a> {
             needs,
             ..self.job("scripts", language, Load::Busy, &linter, &[language])
         };
+        let promtool = |subcommand, [brokers, operator]: [&str; 2]| {
+            let arguments = [subcommand, "rules", brokers, operator];
+            let mut job = self.job("alerts", subcommand, Load::Busy, "promtool", &arguments);
+            job.command.current_dir(self.root.join("charts/klamm-operator/rules"));
+            Job { needs: &["promtool"], ..job }
+        };
         vec![
             // Exclusive, because concurrent Maven downloads corrupt the local repository.
             Job {
@@ -99,6 +137,8 @@ impl<'a> Jobs<'a> {
             lint("javascript", &["git", "node", "npm"]),
             lint("python", &["git", "python3-venv"]),
             lint("shell", &["git", "shellcheck"]),
+            promtool("check", ["brokers.yaml", "operator.yaml"]),
+            promtool("test", ["brokers_test.yaml", "operator_test.yaml"]),
         ]
     }
 
@@ -133,8 +173,12 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    /// Builds all programs and tests but the simulator's, and returns their jobs.
-    pub(super) fn build(&self) -> Result<Vec<Job>> {
+    pub(super) fn build(&self, build: Build) -> Job {
+        self.job("build", build.name(), Load::Background, "cargo", &build.cargo_arguments())
+    }
+
+    /// Returns the jobs of [`Build::Workspace`].
+    pub(super) fn workspace_tests(&self) -> Result<Vec<Job>> {
         let metadata = stdout(
             Command::new("cargo")
                 .args(["metadata", "--no-deps", "--format-version=1"])
@@ -144,7 +188,7 @@ impl<'a> Jobs<'a> {
         let product = metadata["workspace_default_members"]
             .as_array()
             .context("cargo lists no default members")?;
-        let executables = self.build_tests(&UNOPTIMIZED)?;
+        let executables = self.executables(Build::Workspace)?;
         let end_to_end = executables.iter().find(|tests| tests.name == END_TO_END);
         let mut jobs = self.end_to_end(end_to_end.context("cargo built no end-to-end tests")?)?;
         jobs.extend(self.pages()?);
@@ -173,10 +217,9 @@ impl<'a> Jobs<'a> {
         Ok(jobs)
     }
 
-    /// Builds the simulator and the model checker with optimization, and returns their jobs.
-    pub(super) fn build_simulator(&self, seeds: u64, cluster_seeds: u64) -> Result<Vec<Job>> {
-        let executables =
-            self.build_tests(&["--profile=checked", "--package=sim", "--package=model"])?;
+    /// Returns the jobs of [`Build::Simulator`].
+    pub(super) fn simulator_tests(&self, seeds: u64, cluster_seeds: u64) -> Result<Vec<Job>> {
+        let executables = self.executables(Build::Simulator)?;
         let mut jobs = vec![self.simulator(3, cluster_seeds), self.simulator(1, seeds)];
         jobs.extend(
             executables.iter().map(|tests| self.test("simulate", &tests.name, tests.load(), tests)),
@@ -184,11 +227,12 @@ impl<'a> Jobs<'a> {
         Ok(jobs)
     }
 
-    fn build_tests(&self, selection: &[&str]) -> Result<Vec<Executable>> {
+    /// Asks cargo for the test executables of a finished build.
+    fn executables(&self, build: Build) -> Result<Vec<Executable>> {
         let messages = stdout(
             Command::new("cargo")
-                .args(["build", "--bins", "--tests", "--message-format=json-render-diagnostics"])
-                .args(selection)
+                .args(build.cargo_arguments())
+                .arg("--message-format=json-render-diagnostics")
                 .current_dir(self.root),
         )?;
         let mut executables: Vec<_> = messages.lines().filter_map(Executable::parse).collect();

@@ -1,6 +1,7 @@
 //! `cargo xtask test`: everything that a pull request must pass (ADR 0020).
 //!
 //! It extends the build of `cargo test`. Each stage contributes jobs to a queue, and all of them run even if some fail.
+//! Builds are jobs too, so the source checks run beside the first build, and tests that wait beside the second.
 //! A job whose tools are missing is skipped, which is a failure with `CI=true`.
 
 mod jobs;
@@ -16,15 +17,16 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
-use jobs::Jobs;
-use queue::Job;
+use jobs::{Build, Jobs};
+use queue::{Job, Outcome};
 use report::Report;
 
-const STAGES: [&str; 15] = [
+const STAGES: [&str; 16] = [
     "format",
     "tidy",
     "codegen",
     "scripts",
+    "alerts",
     "build",
     "lint",
     "unit",
@@ -37,6 +39,10 @@ const STAGES: [&str; 15] = [
     "kubernetes",
     SCHEDULED,
 ];
+
+/// The stages that need the unoptimized build.
+const WORKSPACE_STAGES: [&str; 9] =
+    ["build", "unit", "slow", "portable", "tools", "clients", "pages", "kubernetes", SCHEDULED];
 
 /// The stage that runs only if it is named, as in the scheduled workflow.
 const SCHEDULED: &str = "scheduled";
@@ -84,35 +90,47 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let cores = std::thread::available_parallelism()?.get();
     let slots = args.slots.map_or(2 * cores + 1, usize::from);
     let mut report = Report::new(std::env::var("CI").is_ok_and(|ci| ci == "true"));
-    let run = |mut jobs: Vec<Job>, report: &mut Report| {
-        jobs.retain(|job| is_selected(job.stage));
-        queue::run(jobs, slots, cores, |outcome| report.add(&outcome));
-    };
     let jobs = Jobs::new(root)?;
     // The first build of the testbed is long, so it uses whatever CPU the earlier stages leave.
     let has_testbed = is_selected("kubernetes") && jobs.kubernetes().missing().is_empty();
     let _testbed =
         has_testbed.then(|| crate::e2e::build_testbed_in_background(root)).transpose()?;
-    run(jobs.source_checks(), &mut report);
-    let mut queue = vec![jobs.clippy()];
-    let mut build = |name: &str, build: &dyn Fn() -> Result<Vec<Job>>| {
-        let started = Instant::now();
-        let result = build().map(|built| {
-            queue.extend(built);
-            String::new()
-        });
-        report.add(&queue::Outcome::new("build", name.into(), started, result));
+    let selected = |mut jobs: Vec<Job>| {
+        jobs.retain(|job| is_selected(job.stage));
+        jobs
     };
-    if ["build", "unit", "slow", "portable", "tools", "clients", "pages", "kubernetes", SCHEDULED]
-        .into_iter()
-        .any(is_selected)
-    {
-        build("workspace", &|| jobs.build());
+    // Returns the tests of a build that has just succeeded.
+    let mut on_finished = |outcome: Outcome| {
+        report.add(&outcome);
+        let Some(build) = Build::of(&outcome).filter(|_| outcome.succeeded) else {
+            return Vec::new();
+        };
+        let tests = match build {
+            Build::Workspace => jobs.workspace_tests(),
+            Build::Simulator => jobs.simulator_tests(args.seeds, args.cluster_seeds),
+        };
+        selected(tests.unwrap_or_else(|error| {
+            let name = format!("listing the tests of the {}", outcome.name);
+            report.add(&Outcome::new("build", name, Instant::now(), Err(error)));
+            Vec::new()
+        }))
+    };
+
+    // The tests start after the source checks, because concurrent Maven downloads corrupt the local repository.
+    let mut first = selected(jobs.source_checks());
+    if WORKSPACE_STAGES.into_iter().any(is_selected) {
+        first.push(jobs.build(Build::Workspace));
     }
-    if is_selected("simulate") {
-        build("simulator", &|| jobs.build_simulator(args.seeds, args.cluster_seeds));
-    }
-    run(queue, &mut report);
+    let mut tests = Vec::new();
+    queue::run(first, slots, cores, |outcome| {
+        tests.extend(on_finished(outcome));
+        Vec::new()
+    });
+
+    let mut second = Vec::from_iter(is_selected("simulate").then(|| jobs.build(Build::Simulator)));
+    second.extend(selected(vec![jobs.clippy()]));
+    second.extend(tests);
+    queue::run(second, slots, cores, on_finished);
     print!("{report}");
     ensure!(report.has_passed(), "some checks failed; their output is above");
     Ok(())
@@ -183,4 +201,21 @@ pub(crate) fn root() -> &'static Path {
         xtask.parent().expect("xtask is in the workspace root").to_owned()
     });
     &ROOT
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_workflow_runs_every_stage() {
+        let workflow = include_str!("../../../.github/workflows/ci.yaml");
+        let (_, list) = workflow.split_once("stages:\n").unwrap();
+        let groups = list.lines().map_while(|line| line.trim_start().strip_prefix("- "));
+        let mut actual: Vec<&str> = groups.flat_map(str::split_whitespace).collect();
+        let mut expected: Vec<&str> = STAGES.into_iter().filter(|it| *it != SCHEDULED).collect();
+        actual.sort_unstable();
+        expected.sort_unstable();
+        assert_eq!(actual, expected);
+    }
 }

@@ -75,12 +75,12 @@ impl Job {
     }
 }
 
-/// Runs all jobs, always starting the first one that fits.
+/// Runs all jobs, always starting the first one that fits. The jobs that `on_finished` returns go first.
 pub(super) fn run(
     mut jobs: Vec<Job>,
     slots: usize,
     cores: usize,
-    mut on_finished: impl FnMut(Outcome),
+    mut on_finished: impl FnMut(Outcome) -> Vec<Job>,
 ) {
     let (sender, outcomes) = mpsc::channel();
     let mut running = Vec::new();
@@ -95,7 +95,7 @@ pub(super) fn run(
         } else {
             let (load, outcome) = outcomes.recv().expect("a sender is held here");
             running.remove(running.iter().position(|it| *it == load).expect("it was running"));
-            on_finished(outcome);
+            jobs.splice(..0, on_finished(outcome));
         }
     }
 }
@@ -144,11 +144,14 @@ mod tests {
             job("false", &["no-such-tool"]),
         ];
         let mut outcomes = Vec::new();
-        run(jobs, 1, 1, |outcome| outcomes.push(outcome));
+        run(jobs, 1, 1, |outcome| {
+            outcomes.push(outcome);
+            Vec::from_iter((outcomes.len() == 3).then(|| job("false", &[])))
+        });
         assert_eq!(
             outcomes.iter().map(|it| it.succeeded).collect::<Vec<_>>(),
-            [false, false, true, true]
+            [false, false, true, false, true]
         );
-        assert_eq!(outcomes[3].output, "skipped: no-such-tool missing");
+        assert_eq!(outcomes[4].output, "skipped: no-such-tool missing");
     }
 }

@@ -14,6 +14,7 @@ const HINTS: &[(&[&str], &str)] = &[
     (&["node", "npm"], "Node.js 20: https://nodejs.org"),
     (&["python3"], "Python 3 with venv: apt install python3-venv"),
     (&["kcat"], "kcat 1.7.1: apt install kcat"),
+    (&["promtool"], "promtool: apt install promtool, or on Debian 12 prometheus"),
     (&["shellcheck"], "ShellCheck: apt install shellcheck"),
     (
         &["root", "cgroup", "containerd", "runc", "nft", "conntrack", "ip"],
