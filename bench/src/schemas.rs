@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::cache;
-use e2e::launch;
 use e2e::process::Process;
-use e2e::server::free_port;
 use serde_json::{Value, json};
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
 use wire::record::{BatchBuilder, Codec, NewRecord};
@@ -194,7 +192,7 @@ impl Workload {
 
 /// A single broker, which is killed when it is dropped.
 struct Broker {
-    process: Process,
+    process: Process<()>,
     dir: tempfile::TempDir,
     binary: PathBuf,
     address: String,
@@ -202,24 +200,12 @@ struct Broker {
 
 impl Broker {
     fn start(args: &Args, has_registry: bool) -> Result<Self> {
-        let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
-        let settings = [
-            "klamm.http.listener=".to_owned(),
+        let dir = tempfile::tempdir()?;
+        let broker = launch::Broker::new(&args.klamm, &dir.path().join("data"))?.with([
             "klamm.schema.registry.listener=".to_owned(),
-            format!("listeners=PLAINTEXT://{address}"),
-            format!("log.dirs={}/data", dir.path().display()),
             format!("klamm.schema.registry.enable={has_registry}"),
-        ];
-        let list = || {
-            cache::run(launch::isolated(&args.klamm).args([
-                "topic",
-                "list",
-                "--bootstrap",
-                &address,
-            ]))
-        };
-        let process =
-            launch::start("broker", &mut launch::broker(&args.klamm, settings), || list().is_ok())?;
+        ]);
+        let (process, address) = (broker.start()?, broker.address().to_string());
         Ok(Self { process, dir, binary: args.klamm.clone(), address })
     }
 

@@ -6,18 +6,31 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use world::Disk;
 use world::real::RealDisk;
 
 use crate::cache;
-use crate::server::free_port;
+use crate::process::Process;
 
 /// The newest Kafka version whose broker dependencies all resolve from Maven.
 pub const KAFKA_VERSION: &str = "4.3.1";
+
+/// The JVM options and heap size of Kafka's start script.
+pub const JVM_OPTIONS: [&str; 7] = [
+    "-Xms1G",
+    "-Xmx1G",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+    "-Djava.awt.headless=true",
+];
+/// 22 characters of URL-safe base64. It differs from that of the Klamm clusters.
+const CLUSTER_ID: &str = "ZTJlLWthZmthLWNsdXN0ZQ";
 
 const POM: &str = r#"<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
@@ -44,7 +57,7 @@ pub struct Kafka {
 
 /// A single-node Kafka broker, killed when dropped.
 pub struct KafkaBroker {
-    child: Child,
+    process: Process<()>,
     /// The address for clients.
     pub address: SocketAddr,
     /// The log directory.
@@ -163,8 +176,7 @@ impl Kafka {
     /// # Errors
     /// If the directory cannot be written or formatted.
     pub fn prepare(&self, base: &Path, extra: &str) -> anyhow::Result<(PathBuf, SocketAddr)> {
-        let free_address = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let (address, controller) = (free_address()?, free_address()?);
+        let (address, controller) = (launch::free_address()?, launch::free_address()?);
         let data = base.join("data");
         let config = base.join("server.properties");
         let text = format!(
@@ -185,44 +197,43 @@ impl Kafka {
         );
         disk().create_dir_all(base)?;
         disk().write_atomic(&config, text.as_bytes())?;
-        let file = config.to_str().context("path is not UTF-8")?;
-        if !data.join("meta.properties").exists() {
-            let id = "MkU3OEVBNTcwNTJENDM2Qg";
-            let arguments = ["format", "-t", id, "-c", file];
-            let output = self.run_tool("kafka.tools.StorageTool", &arguments)?;
-            ensure!(data.join("meta.properties").exists(), "format: {output}");
-        }
+        self.format(&config, &data)?;
         Ok((config, address))
+    }
+
+    /// Formats the data directory that the settings in `config` name, unless it is formatted.
+    ///
+    /// # Errors
+    /// If Kafka rejects the settings.
+    pub fn format(&self, config: &Path, data_dir: &Path) -> anyhow::Result<()> {
+        let is_formatted = || data_dir.join("meta.properties").exists();
+        if !is_formatted() {
+            let file = config.to_str().context("the path is not UTF-8")?;
+            let arguments = ["format", "-t", CLUSTER_ID, "-c", file];
+            let output = self.run_tool("kafka.tools.StorageTool", &arguments)?;
+            ensure!(is_formatted(), "format: {output}");
+        }
+        Ok(())
+    }
+
+    /// Returns the command that runs a broker with the settings in `config`.
+    pub fn broker_command(&self, config: &Path, jvm_options: &[&str]) -> Command {
+        let mut command = Command::new("java");
+        command.args(jvm_options).arg("-cp").arg(self.classpath()).arg("kafka.Kafka").arg(config);
+        command
     }
 
     /// Starts a broker with the log directory `base/data`, which is created and formatted if
     /// needed.
     ///
     /// # Errors
-    /// If the broker does not accept connections within a minute.
+    /// If the broker exits, or does not accept connections in time.
     pub fn start(&self, base: &Path, extra: &str) -> anyhow::Result<KafkaBroker> {
         let (config, address) = self.prepare(base, extra)?;
-        let data = base.join("data");
-        let log =
-            std::fs::OpenOptions::new().create(true).append(true).open(base.join("broker.log"))?;
-        let child = self
-            .java("kafka.Kafka")
-            .arg(config)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()?;
-        let mut broker = KafkaBroker { child, address, data };
-        for _ in 0..600 {
-            if TcpStream::connect(address).is_ok() {
-                return Ok(broker);
-            }
-            if let Some(status) = broker.child.try_wait()? {
-                bail!("kafka exited with {status}: see {}", base.join("broker.log").display());
-            }
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        bail!("kafka did not listen on {address} within a minute")
+        let mut command = self.java("kafka.Kafka");
+        let is_ready = || TcpStream::connect(address).is_ok();
+        let process = launch::start("Kafka broker", command.arg(config), is_ready)?;
+        Ok(KafkaBroker { process, address, data: base.join("data") })
     }
 }
 
@@ -230,12 +241,10 @@ impl KafkaBroker {
     /// Sends SIGTERM and waits for the broker to exit.
     ///
     /// # Errors
-    /// If the signal cannot be sent.
+    /// If it does not exit in time.
     pub fn stop(mut self) -> anyhow::Result<()> {
-        let status = Command::new("kill").arg(self.child.id().to_string()).status()?;
-        ensure!(status.success(), "cannot signal kafka");
-        self.child.wait()?;
-        Ok(())
+        self.process.terminate()?;
+        self.process.wait(Duration::from_secs(120)).map(drop)
     }
 
     /// Kills the broker.
@@ -243,16 +252,6 @@ impl KafkaBroker {
     /// # Errors
     /// If the process cannot be killed or waited for.
     pub fn kill(mut self) -> anyhow::Result<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(())
-    }
-}
-
-impl Drop for KafkaBroker {
-    fn drop(&mut self) {
-        // The process has already exited after `stop` or `kill`.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill().map(drop)
     }
 }

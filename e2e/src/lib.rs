@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `requests.rs` | Single Kafka and HTTP requests to one broker |
 //! | `cache.rs` | The cache of builds and downloads; skipping suites |
-//! | `process.rs` | Child processes and their parsed output |
+//! | `process.rs` | Child processes with the events of the client programs |
 //! | `event.rs` | The events that the client programs print |
 //! | `library.rs` | Building and running the six clients (`clients/README.md`) |
 //! | `kcat.rs` | The parser for kcat's output |
@@ -51,7 +51,6 @@ pub mod frames;
 pub mod history;
 pub mod kafka;
 pub mod kube;
-pub mod launch;
 pub mod library;
 pub mod load;
 pub mod monitoring;

@@ -2,22 +2,19 @@
 //!
 //! Both keep their data when killed, and restart at the same address.
 
-use std::collections::VecDeque;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cache;
-use crate::kafka::{KAFKA_VERSION, Kafka};
-use crate::launch;
+use crate::kafka::Kafka;
 use crate::order_scenario::ScenarioServer;
 use crate::process::{Process, wait_until};
 use crate::s3::{OWNER, S3Server};
@@ -70,7 +67,7 @@ pub struct Server {
 
 enum LaunchTarget {
     Klamm { binary: PathBuf },
-    Kafka { tools: Kafka, controller_port: u16 },
+    Kafka { tools: Kafka, config: PathBuf },
 }
 
 /// Returns the `klamm` binary: `$KLAMM_BIN`, or a fresh build in this test's target directory.
@@ -101,37 +98,6 @@ pub fn is_control() -> bool {
     std::env::var("KLAMM_E2E_SERVER").is_ok_and(|server| server == "kafka")
 }
 
-/// Returns a port that was free a moment ago.
-///
-/// # Errors
-/// If no port is free.
-pub fn free_port() -> Result<u16> {
-    free_ports(1)
-}
-
-/// Returns the first of `count` consecutive ports that were free a moment ago. They are outside the
-/// ephemeral range, so that no client connection takes one while a killed broker is down.
-fn free_ports(count: u16) -> Result<u16> {
-    // Start at a varying position, because other tests search concurrently.
-    let nanos = SystemTime::now().duration_since(UNIX_EPOCH)?.subsec_nanos();
-    let skipped = usize::try_from((nanos / 1000).wrapping_add(std::process::id() * 7919) % 9000)?;
-    let ports = (10_000..19_000).cycle().skip(skipped).take(9000);
-    let mut candidates = ports.filter(|first: &u16| (*first..first + count).all(reserve));
-    candidates.next().context("no ports are free")
-}
-
-/// Reserves a free TCP port against concurrent tests, also while its server is down, by holding the same UDP port.
-fn reserve(port: u16) -> bool {
-    /// Long runs release their oldest reservations.
-    const RESERVATIONS_MAX: usize = 128;
-    static RESERVATIONS: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
-    let Ok(socket) = UdpSocket::bind(("127.0.0.1", port)) else { return false };
-    let mut reservations = RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner);
-    reservations.push_front(socket);
-    reservations.truncate(RESERVATIONS_MAX);
-    TcpListener::bind(("127.0.0.1", port)).is_ok()
-}
-
 impl Server {
     /// Starts a single broker with these topics.
     ///
@@ -147,20 +113,21 @@ impl Server {
     /// If the server does not respond in time.
     pub fn launch(options: &ServerOptions<'_>) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
-        let launch = if is_control() {
+        let (launch, port) = if is_control() {
             ensure!(options.brokers == 1, "the Kafka control supports only one broker");
             let tools = Kafka::find()?.context("the Kafka control needs java and mvn")?;
-            LaunchTarget::Kafka { tools, controller_port: free_port()? }
+            let (config, address) =
+                tools.prepare(dir.path(), "group.initial.rebalance.delay.ms=1000")?;
+            (LaunchTarget::Kafka { tools, config }, address.port())
         } else {
-            LaunchTarget::Klamm { binary: klamm_binary()? }
+            (LaunchTarget::Klamm { binary: klamm_binary()? }, launch::free_ports(options.brokers)?)
         };
         let brokers = options.brokers;
-        let port = free_ports(brokers)?;
         let (topics, groups) = (options.topics.to_vec(), options.groups.to_vec());
         let endpoint = options.store.map(S3Server::endpoint);
         let mut server =
             Self { dir, port, brokers, topics, groups, endpoint, launch, process: None };
-        server.prepare()?;
+        fs::write(server.resources_path(), server.yaml(None))?;
         server.restart()?;
         server.create_topics()?;
         Ok(server)
@@ -294,55 +261,20 @@ impl Server {
         text
     }
 
-    fn prepare(&self) -> Result<()> {
-        let dir = self.dir.path();
-        let LaunchTarget::Kafka { tools, controller_port } = &self.launch else {
-            return Ok(fs::write(self.resources_path(), self.yaml(None))?);
-        };
-        let settings = format!(
-            "process.roles=broker,controller\nnode.id=1\n\
-             controller.quorum.voters=1@127.0.0.1:{controller_port}\n\
-             listeners=PLAINTEXT://{0},CONTROLLER://127.0.0.1:{controller_port}\n\
-             advertised.listeners=PLAINTEXT://{0}\ncontroller.listener.names=CONTROLLER\n\
-             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
-             inter.broker.listener.name=PLAINTEXT\nlog.dirs={1}\n\
-             offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=1000\n",
-            self.address(),
-            self.data_dir().display(),
-        );
-        let file = self.settings_path();
-        fs::write(&file, settings)?;
-        let file = file.to_str().context("the directory's path is not UTF-8")?;
-        let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", file];
-        let output = tools.run_tool("kafka.tools.StorageTool", &format)?;
-        ensure!(self.data_dir().exists(), "{}: {output}", dir.display());
-        Ok(())
-    }
-
-    fn settings_path(&self) -> PathBuf {
-        self.dir.path().join("server.properties")
-    }
-
     fn command(&self) -> Command {
         match &self.launch {
             LaunchTarget::Klamm { binary } => {
-                let mut command = launch::isolated(binary);
-                command.args(["up", "--console", "off", "--file"]).arg(self.resources_path());
-                command.arg("--data-dir").arg(self.data_dir());
                 let first = format!("127.0.0.1:{}", self.port);
-                command.args(["--listen", &first, "--http", "off"]);
-                command.current_dir(self.dir.path());
+                let mut command = launch::up(binary, self.dir.path(), first);
+                command.arg("--file").arg(self.resources_path());
+                command.arg("--data-dir").arg(self.data_dir());
                 // Make requests cross shards, even on a small machine.
                 command.env("KLAMM_SHARDS", "2");
                 command.envs([("AWS_ACCESS_KEY_ID", OWNER.0), ("AWS_SECRET_ACCESS_KEY", OWNER.1)]);
                 command
             }
-            LaunchTarget::Kafka { .. } => {
-                let mut command = Command::new("java");
-                let lib = cache::dir().unwrap_or_default();
-                let lib = lib.join(format!("kafka-{KAFKA_VERSION}/lib/*"));
-                command.args(["-Xmx512m", "-XX:+UseSerialGC", "-cp"]).arg(lib);
-                command.arg("kafka.Kafka").arg(self.settings_path());
+            LaunchTarget::Kafka { tools, config } => {
+                let mut command = tools.broker_command(config, &["-Xmx512m", "-XX:+UseSerialGC"]);
                 command.current_dir(self.dir.path());
                 command
             }

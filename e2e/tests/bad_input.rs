@@ -16,9 +16,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use e2e::launch;
 use e2e::process::{Process, wait_until};
-use e2e::server::{free_port, klamm_binary};
+use e2e::server::klamm_binary;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a single command, in seconds.
@@ -39,7 +38,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir().unwrap();
-        Self { dir, klamm: klamm_binary().unwrap(), port: free_port().unwrap() }
+        Self { dir, klamm: klamm_binary().unwrap(), port: launch::free_port().unwrap() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -63,19 +62,8 @@ impl Fixture {
     }
 
     fn up(&self, data_dir: &str) -> Process {
-        let mut command = self.command();
-        command.args([
-            "up",
-            "--file",
-            "shop.yaml",
-            "--http",
-            "off",
-            "--console",
-            "off",
-            "--data-dir",
-            data_dir,
-        ]);
-        command.arg("--listen").arg(self.address());
+        let mut command = launch::up(&self.klamm, self.dir.path(), self.address());
+        command.args(["--file", "shop.yaml", "--data-dir", data_dir]);
         Process::start("klamm up", &mut command, |_| None).unwrap()
     }
 
@@ -222,7 +210,7 @@ fn port_and_directory_in_use_are_reported() {
     );
     drop(occupying);
     let mut first = fixture.up_and_ready("data");
-    fixture.port = free_port().unwrap();
+    fixture.port = launch::free_port().unwrap();
     assert_contains(
         &fixture.up_expecting_failure("data"),
         &["error: data is in use by another klamm", "hint: "],

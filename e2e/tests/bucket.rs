@@ -84,7 +84,7 @@ fn misconfiguration_is_reported_with_its_remedy() {
         ("klamm.tier.ca.file", &server_ca),
         ("klamm.tier.credentials.dir", &owner),
     ];
-    let closed_endpoint = format!("https://127.0.0.1:{}", server::free_port().unwrap());
+    let closed_endpoint = format!("https://127.0.0.1:{}", launch::free_port().unwrap());
     for (key, value, expected) in [
         ("klamm.tier.bucket", "s3://tier", "success"),
         ("klamm.tier.bucket", "s3://tear", "has no bucket tear; hint: create it"),

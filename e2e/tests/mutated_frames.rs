@@ -58,7 +58,7 @@ fn mutated_frames_do_not_crash_a_broker_or_exhaust_its_memory() -> Result<()> {
         descriptors = descriptors.max(broker.descriptors()?);
         Ok(())
     });
-    let sent = sent.with_context(|| broker.log().unwrap_or_default())?;
+    let sent = sent.with_context(|| broker.log())?;
     let elapsed = start.elapsed();
     check_round_trip(&broker, probe_topic, 1)?;
     check_partition_limit(&broker)?;
@@ -75,7 +75,7 @@ fn mutated_frames_do_not_crash_a_broker_or_exhaust_its_memory() -> Result<()> {
     );
     println!("memory: {} KiB at startup, {} KiB peak", memory >> 10, peak >> 10);
     let undertested = print_table(&sent, &before, &counts);
-    let log = broker.log()?;
+    let log = broker.log();
 
     let panics: Vec<&str> = log.lines().filter(|line| line.contains("panicked")).collect();
     ensure!(panics.is_empty(), "{} panics:\n{}", panics.len(), panics.join("\n"));

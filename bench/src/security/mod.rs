@@ -4,18 +4,15 @@ mod load;
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use e2e::kafka::Kafka;
 use e2e::process::{Process, wait_until};
 use e2e::security::{self, SecuredBroker};
-use e2e::server::free_port;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::load::{Endpoint, RECORD_BYTES};
-use crate::compare::process::JVM_OPTIONS;
 use crate::usage::resident_bytes;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -118,7 +115,7 @@ impl Args {
 fn tls(args: &Args) -> Result<bool> {
     let (jars, dir) =
         (Kafka::find()?.context("Apache Kafka needs Java and Maven")?, tempfile::tempdir()?);
-    let free = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let free = || launch::free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
     let [plaintext, secure, controller] = [free()?, free()?, free()?];
     let settings = format!(
         "listeners=PLAINTEXT://{plaintext},SSL://{secure},CONTROLLER://{controller}
@@ -130,12 +127,8 @@ fn tls(args: &Args) -> Result<bool> {
          log.segment.delete.delay.ms=1000\n{}",
         security::write_credentials(dir.path())?.join("\n")
     );
-    let mut java = Command::new("java");
-    java.args(JVM_OPTIONS)
-        .arg("-cp")
-        .arg(jars.classpath())
-        .arg("kafka.Kafka")
-        .arg(jars.prepare(dir.path(), &settings)?.0);
+    let (config, _) = jars.prepare(dir.path(), &settings)?;
+    let mut java = jars.broker_command(&config, &e2e::kafka::JVM_OPTIONS);
     let process: Process = Process::start("kafka", &mut java, |_| None)?;
     let kafka = Endpoint::new(plaintext, secure, process.id(), dir.path())?;
     wait_until("Kafka accepts TLS", TIMEOUT, || Ok(kafka.connect().ok()))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::process::{Ports, Running, eventually, klamm, write};
+use crate::process::{Running, eventually, free_ports, klamm, write};
 
 #[test]
 fn boot_id_is_read_from_the_configured_file() {
@@ -31,8 +31,8 @@ fn boot_id_is_read_from_the_configured_file() {
 #[test]
 fn fenced_broker_does_not_touch_its_disk_and_exits_once_unfenced() {
     let dir = tempfile::tempdir().expect("cannot create a temporary directory");
-    let ports = Ports::reserve(1);
-    let address = format!("127.0.0.1:{}", ports.first);
+    let port = free_ports(1);
+    let address = format!("127.0.0.1:{port}");
     let config = format!("log.dirs=data\nklamm.http.listener={address}\n");
     let path = dir.path().join("demo-1.properties");
     write(&path, &format!("klamm.fenced=true\n{config}"));
@@ -75,9 +75,8 @@ fn fenced_broker_does_not_touch_its_disk_and_exits_once_unfenced() {
 #[test]
 fn a_command_passes_over_a_bootstrap_broker_that_is_starting() {
     let dir = tempfile::tempdir().unwrap();
-    let ports = Ports::reserve(3);
-    let [starting, absent, serving] =
-        [0, 1, 2].map(|index| format!("127.0.0.1:{}", ports.first + index));
+    let port = free_ports(3);
+    let [starting, absent, serving] = [0, 1, 2].map(|index| format!("127.0.0.1:{}", port + index));
     let start = |name: &str, address: &str, voters: &str| {
         let config = format!(
             "log.dirs={name}\nlisteners=PLAINTEXT://{address}\nklamm.http.listener=\nnode.id=1\n\

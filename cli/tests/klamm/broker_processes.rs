@@ -1,24 +1,31 @@
 //! A cluster of three separate `klamm broker` processes.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 
+use launch::Process;
 use serde_json::Value;
 
-use crate::process::{Ports, Shell, binary, eventually, klamm};
+use crate::process::{Shell, binary, eventually, klamm};
 
 /// Three `klamm broker` processes, each with its own port and data directory.
 pub(crate) struct BrokerProcesses {
+    pub(crate) processes: BTreeMap<u16, Process<()>>,
+    addresses: [SocketAddr; 3],
     pub(crate) dir: tempfile::TempDir,
-    ports: Ports,
-    pub(crate) children: BTreeMap<u16, Child>,
+}
+
+fn free_address() -> SocketAddr {
+    launch::free_address().expect("a port is free")
 }
 
 impl BrokerProcesses {
     pub(crate) fn start() -> Self {
         let dir = tempfile::tempdir().expect("cannot create a temporary directory");
-        let mut cluster = Self { dir, ports: Ports::reserve(3), children: BTreeMap::new() };
+        let addresses = std::array::from_fn(|_| free_address());
+        let mut cluster = Self { processes: BTreeMap::new(), addresses, dir };
         (1..=3).for_each(|id| cluster.start_broker(id));
         cluster.wait_until_serving();
         cluster
@@ -34,9 +41,8 @@ impl BrokerProcesses {
 
     /// Kills a broker, as in a crash.
     pub(crate) fn kill(&mut self, id: u16) {
-        let mut child = self.children.remove(&id).expect("the broker is running");
-        child.kill().expect("cannot kill the broker");
-        child.wait().expect("cannot wait for the broker");
+        let mut process = self.processes.remove(&id).expect("the broker is running");
+        process.kill().expect("cannot kill the broker");
     }
 
     /// Returns a broker's data directory.
@@ -49,42 +55,22 @@ impl BrokerProcesses {
         std::fs::remove_dir_all(self.data_dir(id)).expect("the data directory exists");
     }
 
-    fn address(&self, id: u16) -> String {
-        format!("127.0.0.1:{}", self.ports.first + id - 1)
-    }
-
     pub(crate) fn start_broker(&mut self, id: u16) {
-        let voters: Vec<_> = (1..=3).map(|id| format!("{id}@{}", self.address(id))).collect();
-        let settings = [
-            format!("node.id={id}"),
-            format!("log.dirs=data-{id}"),
-            format!("listeners=PLAINTEXT://{}", self.address(id)),
-            format!("controller.quorum.voters={}", voters.join(",")),
-            "klamm.cluster.id=AAAAAAAAAAAAAAAAAAAAAQ".to_owned(),
-            "klamm.http.listener=".to_owned(),
-            "offsets.topic.num.partitions=3".to_owned(),
-        ];
-        let mut command = launch::broker(binary(), settings);
-        command.current_dir(self.dir.path()).env("KLAMM_LOG", "warn");
-        self.children.insert(id, command.spawn().expect("klamm starts"));
+        let address = self.addresses[usize::from(id - 1)];
+        let broker = launch::Broker::at(binary(), &self.data_dir(id), address, free_address())
+            .in_cluster(id, self.addresses)
+            .with(["offsets.topic.num.partitions=3"])
+            .log_level("warn");
+        let process = Process::start_logged(format!("broker {id}"), &mut broker.command());
+        self.processes.insert(id, process.expect("klamm starts"));
     }
 }
 
 impl Shell for BrokerProcesses {
     fn command(&self, line: &str) -> Command {
-        let addresses: Vec<_> = (1..=3).map(|id| self.address(id)).collect();
+        let bootstrap = self.addresses.map(|address| address.to_string()).join(",");
         let mut command = klamm(self.dir.path());
-        command.args(line.split(' ')).env("KLAMM_BOOTSTRAP", addresses.join(","));
+        command.args(line.split(' ')).env("KLAMM_BOOTSTRAP", bootstrap);
         command
-    }
-}
-
-impl Drop for BrokerProcesses {
-    fn drop(&mut self) {
-        for child in self.children.values_mut() {
-            // The process may have already exited.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }

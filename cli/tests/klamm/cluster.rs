@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::broker_processes::BrokerProcesses;
-use crate::process::{Running, Shell, Up, eventually, signal};
+use crate::process::{Running, Shell, Up, eventually};
 
 const THREE_BROKERS: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
                      spec: {replicas: 3, storage: {size: 1Gi}}\n";
@@ -187,15 +187,15 @@ fn brokers_signalled_together_stop_one_at_a_time() {
     let mut cluster = BrokerProcesses::start();
     create_orders(&cluster, 3);
     let producer = BackgroundProducer::start(&cluster);
-    for child in cluster.children.values() {
-        signal(child, "TERM");
+    for process in cluster.processes.values_mut() {
+        process.terminate().expect("cannot signal the broker");
     }
     // Restart each broker once it exits. The others must wait until it is back in sync.
     let mut remaining: BTreeSet<u16> = (1..=3).collect();
     while !remaining.is_empty() {
         let exit_status = |cluster: &mut BrokerProcesses, id: u16| {
-            let child = cluster.children.get_mut(&id).expect("the broker was started");
-            child.try_wait().expect("cannot wait for the broker")
+            let process = cluster.processes.get_mut(&id).expect("the broker was started");
+            process.exit_status().expect("cannot wait for the broker")
         };
         let exited: Vec<(u16, _)> = remaining
             .iter()

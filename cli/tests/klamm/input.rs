@@ -1,16 +1,14 @@
 //! Tests of input from files, pipes and terminals.
 
-use crate::process::{Background, ONE_BROKER, Shell, Up, klamm, write};
+use crate::process::{Background, ONE_BROKER, Shell, Up, binary, klamm, write};
 
 #[test]
 fn manifests_are_read_from_pipes() {
     let topic = "apiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata: {name: t}\nspec: {clusterRef: {name: demo}}\n";
     for file in ["/dev/stdin", "-"] {
         let dir = tempfile::tempdir().unwrap();
-        let line =
-            ["up", "--listen", "127.0.0.1:0", "--http", "off", "--console", "off", "-f", file];
-        let up =
-            Background::start(klamm(dir.path()).args(line), &format!("{ONE_BROKER}---\n{topic}"));
+        let mut up = launch::up(binary(), dir.path(), "127.0.0.1:0");
+        let up = Background::start(up.args(["-f", file]), &format!("{ONE_BROKER}---\n{topic}"));
         up.wait_for("Topic default/t Created");
         let delete = |input| {
             Background::start(klamm(dir.path()).args(["delete", "-f", file]), input).wait_for("\n")

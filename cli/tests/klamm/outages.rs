@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::process::{Background, ONE_BROKER, Ports, Shell, Up, klamm, signal};
+use crate::process::{Background, ONE_BROKER, Shell, Up, binary, free_ports, klamm, signal};
 
 #[test]
 fn a_consumer_continues_after_the_machine_was_suspended() {
@@ -14,9 +14,9 @@ fn a_consumer_continues_after_the_machine_was_suspended() {
     up.signal("STOP");
     // The consumer's next request is now unanswered.
     std::thread::sleep(Duration::from_millis(200));
-    signal(&consumer.child, "STOP");
+    signal(consumer.0.id(), "STOP");
     std::thread::sleep(Duration::from_secs(4));
-    signal(&consumer.child, "CONT");
+    signal(consumer.0.id(), "CONT");
     std::thread::sleep(Duration::from_millis(200));
     up.signal("CONT");
     up.ok_with("produce t", "resumed\n");
@@ -78,11 +78,10 @@ fn member_without_a_coordinator_reports_the_cause_and_respects_its_timeout() {
 
 #[test]
 fn a_graceful_stop_is_not_logged_as_a_lost_heartbeat() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(3));
-    let address = |id: u16| format!("127.0.0.1:{}", ports.first + id - 1);
-    let mut up = klamm(dir.path());
-    up.args(["up", "--listen", &address(1), "--http", "off", "--console", "off", "-f", "-"]);
-    up.args(["--set", "broker.session.timeout.ms=10000"]);
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(3));
+    let address = |id: u16| format!("127.0.0.1:{}", port + id - 1);
+    let mut up = launch::up(binary(), dir.path(), address(1));
+    up.args(["-f", "-", "--set", "broker.session.timeout.ms=10000"]);
     up.env("KLAMM_LOG", "warn,broker::controller::sessions=debug");
     let up = Background::start(&mut up, &ONE_BROKER.replace("replicas: 1", "replicas: 3"));
     up.wait_for("listening on");

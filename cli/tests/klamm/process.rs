@@ -2,12 +2,14 @@
 
 use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use launch::Process;
+use launch::process::{send_signal, wait_until_every};
 
 /// The timeout for events that normally take under a second. It is generous because the machine may
 /// be busy.
@@ -19,11 +21,11 @@ pub(crate) const ONE_BROKER: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluste
 
 /// A running `klamm up` and its temporary working directory.
 pub(crate) struct Up {
+    // Dropped before its directory.
+    child: Option<Running>,
     pub(crate) dir: tempfile::TempDir,
     pub(crate) bootstrap: String,
     listen: String,
-    ports: Option<Ports>,
-    child: Option<Child>,
     lines: Receiver<String>,
 }
 
@@ -58,47 +60,20 @@ pub(crate) fn klamm(dir: &Path) -> Command {
     command
 }
 
-/// Consecutive free ports below the ephemeral range. Holding the last port of a block of ten
-/// reserves the block against other tests.
-pub(crate) struct Ports {
-    pub(crate) first: u16,
-    _guard: TcpListener,
-}
-
-impl Ports {
-    pub(crate) fn reserve(count: u16) -> Self {
-        assert!(count < 10, "the last port of the block is the guard");
-        let bind = |port| TcpListener::bind(("127.0.0.1", port)).ok();
-        let start = 20_000 + u16::try_from(std::process::id() % 1_000).expect("below 1000") * 10;
-        let mut blocks = (start..32_000).step_by(10);
-        let block = blocks.find_map(|first| {
-            let last = bind(first + 9)?;
-            (first..first + count).all(|port| bind(port).is_some()).then_some((first, last))
-        });
-        let (first, last) = block.expect("no free block of ports");
-        Self { first, _guard: last }
-    }
+/// Returns the first of `count` consecutive free ports.
+pub(crate) fn free_ports(count: u16) -> u16 {
+    launch::free_ports(count).expect("ports are free")
 }
 
 /// Sends a signal to a process.
-pub(crate) fn signal(child: &Child, name: &str) {
-    let status = Command::new("sh")
-        .args(["-c", r#"kill "$@""#, "sh"])
-        .args([&format!("-{name}"), &child.id().to_string()])
-        .status();
-    assert!(status.expect("cannot run kill").success());
+pub(crate) fn signal(pid: u32, name: &str) {
+    send_signal(pid, name).expect("the process exists");
 }
 
 /// Waits until `condition` is true. Panics on timeout.
 pub(crate) fn eventually(description: &str, condition: impl Fn() -> bool) {
-    #[expect(clippy::disallowed_methods, reason = "a test waits for another process")]
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        #[expect(clippy::disallowed_methods, reason = "a test waits for another process")]
-        let now = Instant::now();
-        assert!(now < deadline, "not within {TIMEOUT:?}: {description}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let poll = || Ok(condition().then_some(()));
+    wait_until_every(Duration::from_millis(100), description, TIMEOUT, poll).expect("it happens");
 }
 
 /// A running command, which is killed when this is dropped. A client that outlived a failed test
@@ -158,9 +133,8 @@ pub(crate) fn write(path: &Path, text: &(impl AsRef<[u8]> + ?Sized)) {
     std::fs::write(path, text).expect("the directory is writable");
 }
 
-fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<String>) {
-    let mut child = klamm(dir)
-        .args(["up", "--listen", listen, "--http", "off", "--console", "off"])
+fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Running, Receiver<String>) {
+    let mut child = launch::up(binary(), dir, listen)
         .args(arguments)
         .stdout(Stdio::piped())
         .spawn()
@@ -175,7 +149,7 @@ fn spawn(dir: &Path, listen: &str, arguments: &[&str]) -> (Child, Receiver<Strin
             }
         }
     });
-    (child, lines)
+    (child.into(), lines)
 }
 
 impl Up {
@@ -183,7 +157,7 @@ impl Up {
     pub(crate) fn with(yaml: &str) -> Self {
         let dir = tempfile::tempdir().expect("cannot create a temporary directory");
         write(&dir.path().join("orders.yaml"), yaml);
-        Self::start(dir, "127.0.0.1:0", None, 0)
+        Self::start(dir, "127.0.0.1:0", 0)
     }
 
     /// Like [`Up::with`], but reserves ports for several brokers.
@@ -195,19 +169,17 @@ impl Up {
     pub(crate) fn with_registry(count: u16, yaml: &str, registry: u16) -> Self {
         let dir = tempfile::tempdir().expect("cannot create a temporary directory");
         write(&dir.path().join("orders.yaml"), yaml);
-        let ports = Ports::reserve(count);
-        Self::start(dir, &format!("127.0.0.1:{}", ports.first), Some(ports), registry)
+        Self::start(dir, &format!("127.0.0.1:{}", free_ports(count)), registry)
     }
 
-    fn start(dir: tempfile::TempDir, listen: &str, ports: Option<Ports>, registry: u16) -> Self {
+    fn start(dir: tempfile::TempDir, listen: &str, registry: u16) -> Self {
         let (child, lines) = spawn(
             dir.path(),
             listen,
             &["-f", "orders.yaml", &format!("--schema-registry=127.0.0.1:{registry}")],
         );
         let listen = listen.to_owned();
-        let mut up =
-            Self { dir, bootstrap: String::new(), listen, ports, child: Some(child), lines };
+        let mut up = Self { dir, bootstrap: String::new(), listen, child: Some(child), lines };
         let line = up.wait_for("listening on ");
         let rest =
             line.strip_prefix("listening on ").expect("the line starts with the awaited text");
@@ -228,7 +200,7 @@ impl Up {
 
     /// Sends a signal to the process.
     pub(crate) fn signal(&self, name: &str) {
-        signal(self.child.as_ref().expect("the process is running"), name);
+        signal(self.child.as_ref().expect("the process is running").id(), name);
     }
 
     /// Returns the path of the watched manifest.
@@ -245,14 +217,13 @@ impl Up {
             &mut self.dir,
             tempfile::tempdir().expect("cannot create a temporary directory"),
         );
-        let (listen, ports) = (self.listen.clone(), self.ports.take());
-        Self::start(dir, &listen, ports, 0)
+        Self::start(dir, &self.listen, 0)
     }
 
     /// Stops the process with SIGINT and asserts that it exits successfully.
     pub(crate) fn stop(&mut self) {
         let mut child = self.child.take().expect("the process is running");
-        signal(&child, "INT");
+        signal(child.id(), "INT");
         let status = child.wait().expect("cannot wait for the process");
         assert!(status.success(), "{status}");
     }
@@ -306,57 +277,28 @@ impl Shell for Up {
     }
 }
 
-impl Drop for Up {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // The process may have already exited.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
-/// A process that is killed when this is dropped. Both of its outputs go to one file.
-pub(crate) struct Background {
-    pub(crate) child: Child,
-    log: tempfile::NamedTempFile,
-}
+/// A process that is killed when this is dropped, with the text of both of its outputs.
+pub(crate) struct Background(pub(crate) Process<()>);
 
 impl Background {
-    /// Starts `command` with `input` on a pipe as its standard input.
+    /// Starts `command` with the lines of `input` on a pipe as its standard input.
     pub(crate) fn start(command: &mut Command, input: &str) -> Self {
-        let log = tempfile::NamedTempFile::new().expect("a temporary file");
-        let file = || log.as_file().try_clone().expect("a file descriptor");
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(file())
-            .stderr(file())
-            .spawn()
-            .expect("the command starts");
-        // The command may have exited without reading its input.
-        let _ = child.stdin.take().expect("stdin is piped").write_all(input.as_bytes());
-        Self { child, log }
-    }
-
-    fn output(&self) -> String {
-        std::fs::read_to_string(self.log.path()).expect("the output is text")
+        let mut process = Process::start_logged("klamm", command).expect("the command starts");
+        for line in input.lines() {
+            // The command may have exited without reading its input.
+            let _ = process.write(line);
+        }
+        process.close_input();
+        Self(process)
     }
 
     /// Waits until the output contains `text`, and returns all of it.
     pub(crate) fn wait_for(&self, text: &str) -> String {
-        eventually(text, || self.output().contains(text));
-        self.output()
+        self.0.wait_for(text).expect("the text is printed")
     }
-}
 
-impl Drop for Background {
-    fn drop(&mut self) {
-        // The process may have already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        #[expect(clippy::print_stderr, reason = "shown when the test fails")]
-        if std::thread::panicking() {
-            eprintln!("{}", self.output());
-        }
+    /// Waits for the command to exit, and returns its exit code.
+    pub(crate) fn exit_code(&mut self) -> Option<i32> {
+        self.0.wait(TIMEOUT).expect("the command exits").code()
     }
 }

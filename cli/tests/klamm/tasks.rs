@@ -4,7 +4,7 @@ use std::io::Write;
 
 use crate::cluster::json;
 use crate::process::{
-    Background, CommandOutput, ONE_BROKER, Ports, Shell, Up, eventually, klamm, signal,
+    Background, CommandOutput, ONE_BROKER, Shell, Up, eventually, free_ports, klamm, signal,
     wait_for_exit,
 };
 
@@ -74,7 +74,7 @@ fn a_transaction_has_all_records_or_none() {
     eventually("it is written", || {
         up.ok("consume orders -e --uncommitted").contains("interrupted")
     });
-    signal(&interrupted, "INT");
+    signal(interrupted.id(), "INT");
     assert_eq!(wait_for_exit(interrupted).code, 1);
 
     // More than one batch of the topic's size.
@@ -84,8 +84,8 @@ fn a_transaction_has_all_records_or_none() {
 
 #[test]
 fn the_log_level_of_a_running_broker_changes() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::reserve(1));
-    let address = format!("127.0.0.1:{}", ports.first);
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1));
+    let address = format!("127.0.0.1:{port}");
     let listeners = format!("listeners=PLAINTEXT://{address}");
     let arguments = ["broker", "--set", &listeners, "--set", "klamm.http.listener="];
     let broker = Background::start(klamm(dir.path()).args(arguments), "");

@@ -228,10 +228,10 @@ fn a_declared_topic_that_a_client_deleted_is_reported_as_lost() {
 
 #[test]
 fn three_brokers_report_that_one_port_is_taken() {
-    use crate::process::{Ports, wait_for_exit};
+    use crate::process::{free_ports, wait_for_exit};
     let dir = tempfile::tempdir().unwrap();
-    let ports = Ports::reserve(3);
-    let _taken = std::net::TcpListener::bind(("127.0.0.1", ports.first + 1)).unwrap();
+    let port = free_ports(3);
+    let _taken = std::net::TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/samples/orders.yaml");
     let mut command = klamm(dir.path());
     command.args([
@@ -240,7 +240,7 @@ fn three_brokers_report_that_one_port_is_taken() {
         manifest,
         "--http=off",
         "--console=off",
-        &format!("--listen=127.0.0.1:{}", ports.first),
+        &format!("--listen=127.0.0.1:{port}"),
     ]);
     command.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
     let output = wait_for_exit(command.spawn().unwrap().into());

@@ -28,11 +28,9 @@ use wire::{
 };
 
 use crate::cache;
-use crate::launch;
 use crate::network::{BROKER_PORT, Network};
 use crate::process::{Process, wait_until, wrap_command};
 use crate::requests::{get, send_request};
-use crate::server::free_port;
 
 pub use product::{Product, SECOND_CLUSTER};
 
@@ -206,20 +204,16 @@ impl Cluster {
     /// # Errors
     /// On timeout.
     pub fn wait_until_ready(&mut self, id: i32) -> Result<()> {
-        let node = self.nodes[index(id)].clone();
-        let has_http = self.product.has_http();
-        let description = format!("broker {id} is ready");
-        let ready = wait_until(&description, SETTLE_TIMEOUT, || {
-            let broker = self.brokers.get_mut(&id).context("the broker was not started")?;
-            ensure!(broker.is_running()?, "the broker exited unexpectedly");
-            let is_ready = if has_http {
-                get(node.http, "/readyz", REQUEST_TIMEOUT).is_ok()
-            } else {
-                self.describe_quorum(id).is_ok()
-            };
-            Ok(is_ready.then_some(()))
+        let mut broker = self.brokers.remove(&id).context("the broker was not started")?;
+        let ready = broker.wait_until_ready(|| match self.product {
+            Product::Klamm(_) => {
+                get(self.nodes[index(id)].http, "/readyz", REQUEST_TIMEOUT).is_ok()
+            }
+            Product::Kafka(_) => self.describe_quorum(id).is_ok(),
         });
-        ready.with_context(|| self.recent_output())
+        let ready = ready.with_context(|| self.recent_output());
+        self.brokers.insert(id, broker);
+        ready
     }
 
     /// Starts another broker with the next ID, and waits until it is ready.
@@ -539,7 +533,7 @@ impl Node {
         let host = network.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |network| network.address(id));
         let [client, controller_port, http] = match network {
             Some(_) => [BROKER_PORT, 9093, 9644],
-            None => [free_port()?, free_port()?, free_port()?],
+            None => [launch::free_port()?, launch::free_port()?, launch::free_port()?],
         };
         let with_port = |port| SocketAddr::new(host, port);
         Ok(Self { id, address: with_port(client), controller_port, http: with_port(http), machine })

@@ -1,8 +1,7 @@
 //! A `klamm broker` process, observed from outside through its log, memory use and counters.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::process::{Child, Command, Stdio};
+use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -10,20 +9,18 @@ use tempfile::TempDir;
 use wire::create_topics::request::CreatableTopic;
 use wire::{ApiKey, CreateTopicsRequest, Request, Str, Uuid};
 
-use crate::launch;
-use crate::process::{memory_bytes, wait_until};
+use crate::process::{Process, memory_bytes};
 use crate::requests::{get, send_request};
-use crate::server::{free_port, klamm_binary};
+use crate::server::klamm_binary;
 
-/// The timeout for startup and shutdown.
+/// The timeout for requests and shutdown.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running broker. Killed when dropped.
 pub struct Broker {
-    dir: TempDir,
-    child: Child,
-    port: u16,
-    http: u16,
+    process: Process<()>,
+    launched: launch::Broker,
+    _dir: TempDir,
 }
 
 /// The broker's request counters for one API.
@@ -42,35 +39,19 @@ impl Broker {
     /// If the broker is not ready in time.
     pub fn start(advertised: Option<u16>, settings: &[&str]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
-        let (port, http) = (free_port()?, free_port()?);
-        let log = File::create(dir.path().join("broker.log"))?;
-        let address = |port: u16| format!("127.0.0.1:{port}");
-        let base_settings = [
-            format!("log.dirs={}", dir.path().join("data").display()),
-            format!("listeners=PLAINTEXT://{}", address(port)),
-            format!("advertised.listeners=PLAINTEXT://{}", address(advertised.unwrap_or(port))),
-            format!("klamm.http.listener={}", address(http)),
-        ];
-        let mut command = launch::broker(
-            klamm_binary()?,
-            base_settings.iter().map(String::as_str).chain(settings.iter().copied()),
-        );
-        // At the default level, the log would have a line for each closed connection.
-        command.env("KLAMM_LOG", "warn,audit=info");
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().with_context(|| format!("running {command:?}"))?;
-        let mut broker = Self { dir, child, port, http };
-        let ready = wait_until("the broker is ready", TIMEOUT, || {
-            ensure!(broker.is_running()?, "the broker exited during startup");
-            Ok(broker.get("/readyz").is_ok_and(|output| output == "ready\n").then_some(()))
-        });
-        ready.with_context(|| broker.log().unwrap_or_default())?;
-        Ok(broker)
+        let launched = launch::Broker::new(klamm_binary()?, &dir.path().join("data"))?;
+        let advertised = advertised.unwrap_or(launched.address().port());
+        let launched = launched
+            .with([format!("advertised.listeners=PLAINTEXT://127.0.0.1:{advertised}")])
+            .with(settings)
+            // At the default level, the log would have a line for each closed connection.
+            .log_level("warn,audit=info");
+        Ok(Self { process: launched.start()?, launched, _dir: dir })
     }
 
     /// Returns the port for clients.
     pub fn port(&self) -> u16 {
-        self.port
+        self.launched.address().port()
     }
 
     /// Sends a request with the newest version of its API, on a new connection.
@@ -78,7 +59,7 @@ impl Broker {
     /// # Errors
     /// If there is no valid response.
     pub fn send<R: Request>(&self, request: &R) -> Result<R::Response> {
-        send_request(([127, 0, 0, 1], self.port).into(), request, TIMEOUT)
+        send_request(self.launched.address(), request, TIMEOUT)
     }
 
     /// Creates a topic and returns its ID.
@@ -104,15 +85,12 @@ impl Broker {
     /// # Errors
     /// If its status cannot be read.
     pub fn is_running(&mut self) -> Result<bool> {
-        Ok(self.child.try_wait()?.is_none())
+        self.process.is_running()
     }
 
     /// Returns the broker's complete log.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
-    pub fn log(&self) -> Result<String> {
-        Ok(fs::read_to_string(self.dir.path().join("broker.log"))?)
+    pub fn log(&self) -> String {
+        self.process.log()
     }
 
     /// Returns a memory field of `/proc/PID/status` in bytes, such as `VmRSS` (current) or `VmHWM`
@@ -121,7 +99,7 @@ impl Broker {
     /// # Errors
     /// If the field cannot be read.
     pub fn memory_bytes(&self, field: &str) -> Result<u64> {
-        memory_bytes(self.child.id(), field)
+        memory_bytes(self.process.id(), field)
     }
 
     /// Returns the number of open file descriptors.
@@ -129,7 +107,7 @@ impl Broker {
     /// # Errors
     /// If they cannot be listed.
     pub fn descriptors(&self) -> Result<usize> {
-        Ok(fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.count())
+        Ok(fs::read_dir(format!("/proc/{}/fd", self.process.id()))?.count())
     }
 
     /// Returns the request counters of each API.
@@ -137,7 +115,7 @@ impl Broker {
     /// # Errors
     /// If `/metrics` is unavailable or has an unexpected format.
     pub fn request_counts(&self) -> Result<BTreeMap<ApiKey, RequestCounts>> {
-        let text = self.get("/metrics")?;
+        let text = get(self.launched.http(), "/metrics", TIMEOUT)?;
         let mut counts: BTreeMap<ApiKey, RequestCounts> = BTreeMap::new();
         // The error counters follow the request counters, which include them.
         for line in text.lines().filter(|line| !line.starts_with('#')) {
@@ -166,26 +144,9 @@ impl Broker {
     /// # Errors
     /// If it does not exit cleanly in time.
     pub fn stop(mut self) -> Result<()> {
-        let kill_status = Command::new("sh")
-            .args(["-c", r#"kill "$@""#, "sh"])
-            .arg(self.child.id().to_string())
-            .status()?;
-        ensure!(kill_status.success(), "cannot signal the broker");
-        let status = wait_until("the broker stops", TIMEOUT, || Ok(self.child.try_wait()?))?;
-        ensure!(status.success(), "the broker ended with {status}\n{}", self.log()?);
+        self.process.terminate()?;
+        let status = self.process.wait(TIMEOUT)?;
+        ensure!(status.success(), "the broker ended with {status}\n{}", self.log());
         Ok(())
-    }
-
-    /// Fetches a path from the HTTP port.
-    fn get(&self, path: &str) -> Result<String> {
-        get(([127, 0, 0, 1], self.http).into(), path, TIMEOUT)
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // Errors are harmless: the process may already have exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -14,7 +14,6 @@ use tempfile::TempDir;
 use crate::cache;
 use crate::kube::Environment;
 use crate::process::{Process, wait_until, wait_until_every, wrap_command};
-use crate::server::free_port;
 
 /// The tools needed to build Prometheus.
 pub const TOOLS: &[&str] = &["go"];
@@ -191,7 +190,7 @@ impl Prometheus {
     fn with_job(prefix: &[OsString], job: &str, rules: Rules) -> Result<Self> {
         let (dir, tools) =
             (tempfile::Builder::new().prefix("klamm-prometheus-").tempdir()?, Self::build()?);
-        let address = format!("127.0.0.1:{}", free_port()?);
+        let address = launch::free_address()?.to_string();
         let self_job =
             json!({ "job_name": "prometheus", "static_configs": [{ "targets": [address] }] });
         let global = json!({

@@ -158,8 +158,7 @@ impl<'a> Shell<'a> {
             self.dir.display(),
             block.script
         );
-        let mut command =
-            if block.installs { crate::launch::isolated("bash") } else { (self.bash)() };
+        let mut command = if block.installs { launch::isolated("bash") } else { (self.bash)() };
         let output = NamedTempFile::new()?;
         command.args(["-ec", &script]).process_group(0);
         command

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::cache;
 use crate::process::Process;
-use crate::server::{free_port, klamm_binary};
-use crate::{cache, launch};
+use crate::server::klamm_binary;
 
 /// The tools that the browser tests need.
 pub const BROWSER_TOOLS: &[&str] = &["chromium", "node", "npm"];
@@ -30,7 +30,7 @@ impl Console {
     /// # Errors
     /// If it does not listen in time.
     pub fn start(mut command: Command) -> Result<Self> {
-        let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+        let address = launch::free_address()?;
         command.args(["--listen", &address.to_string()]);
         let process =
             launch::start("console", &mut command, || TcpStream::connect(address).is_ok())?;

@@ -8,9 +8,8 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
+use crate::cache;
 use crate::process::Process;
-use crate::server::free_port;
-use crate::{cache, launch};
 
 /// A server with the database `postgres` and the superuser `shop`. It stops when dropped.
 pub struct Postgres {
@@ -53,8 +52,7 @@ impl Postgres {
             "--no-locale",
         ];
         cache::run(program("initdb").args(options))?;
-        let (address, mut server) =
-            (SocketAddr::from(([127, 0, 0, 1], free_port()?)), program("postgres"));
+        let (address, mut server) = (launch::free_address()?, program("postgres"));
         let port = address.port().to_string();
         server.args([
             "-h",

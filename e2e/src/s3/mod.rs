@@ -14,7 +14,6 @@ use tempfile::TempDir;
 
 use crate::cache;
 use crate::process::{Process, wait_until};
-use crate::server::free_port;
 
 mod proxy;
 
@@ -84,7 +83,7 @@ impl S3Server {
         }
         fs::create_dir_all(&users)?;
         write_accounts(&users, GUEST.1)?;
-        let port = free_port()?;
+        let port = launch::free_port()?;
         let mut command = Command::new(build_dir.join("versitygw"));
         command.env("ROOT_ACCESS_KEY", OWNER.0).env("ROOT_SECRET_KEY", OWNER.1);
         // Make account changes take effect immediately.

@@ -14,9 +14,7 @@ use tempfile::TempDir;
 
 pub use credentials::{PASSWORD, write_credentials};
 
-use crate::launch;
 use crate::process::Process;
-use crate::server::free_port;
 use crate::{cache, forwarder, monitoring, requests};
 
 /// The setting that enables ACLs.
@@ -50,9 +48,13 @@ impl SecuredBroker {
     /// When the broker does not become ready.
     pub fn start(binary: &Path, overrides: &[&str]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
-        let free_address = || free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let [admin, mtls, sasl, proxied, http] =
-            [free_address()?, free_address()?, free_address()?, free_address()?, free_address()?];
+        let [admin, mtls, sasl, proxied, http] = [
+            launch::free_address()?,
+            launch::free_address()?,
+            launch::free_address()?,
+            launch::free_address()?,
+            launch::free_address()?,
+        ];
         let (reauth, reauth_connections) = counting_proxy(proxied)?;
         let listeners = format!("ADMIN://{admin},MTLS://{mtls},SASL://{sasl},REAUTH://");
         let settings = format!(

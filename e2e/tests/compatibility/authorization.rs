@@ -252,7 +252,7 @@ fn every_api_is_authorized_as_in_kafka() -> Result<()> {
         frames.len() * (users.len() + 1)
     );
     assert!(problems.is_empty(), "{}", problems.join("\n"));
-    let log = klamm.log()?;
+    let log = klamm.log();
     assert!(log.contains(r#"audit="denied" principal="User:none" address=127.0.0.1"#));
     assert!(log.contains(r#"audit="login""#) && !log.contains(PASSWORD));
     assert!(

@@ -10,7 +10,6 @@ use anyhow::Result;
 use e2e::cluster::Cluster;
 use e2e::process::wait_until;
 use e2e::requests::send_json;
-use e2e::server::free_port;
 use serde_json::{Value, json};
 
 use super::{check_since, pack, stored, unpack};
@@ -30,7 +29,7 @@ const READS: [&str; 7] = [
 ];
 
 fn start(dir: &Path) -> Result<(Cluster, SocketAddr)> {
-    let registry = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+    let registry = launch::free_address()?;
     let listener = format!("klamm.schema.registry.listener={registry}");
     let cluster = stored::start(dir, 1, &["klamm.schema.registry.enable=true", &listener])?;
     wait_until("the registry has loaded", TIMEOUT, || Ok(get(registry, "/subjects").ok()))?;

@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use e2e::cluster::{Cluster, SECOND_CLUSTER};
 use e2e::console::Console;
 use e2e::process::wait_until;
-use e2e::server::{free_port, klamm_binary};
+use e2e::server::klamm_binary;
 use e2e::{cache, requests};
 use serde_json::{Value, json};
 
@@ -198,7 +198,7 @@ fn add_deleted_topic_and_dead_letter(cluster: &Cluster) -> Result<()> {
 
 fn collect_from_broker(names: &mut Names) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let registry = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+    let registry = launch::free_address()?;
     let bucket = format!("klamm.tier.bucket=file://{}", dir.path().display());
     let listener = format!("klamm.schema.registry.listener={registry}");
     let cluster = Cluster::start(1, &[&features::SETTINGS[..], &[&bucket, &listener]].concat())?;

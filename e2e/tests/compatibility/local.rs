@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use e2e::cache;
-use e2e::launch;
 use e2e::process::{Process, wait_until};
 use e2e::server::klamm_binary;
 

@@ -8,8 +8,8 @@ use std::process::Command;
 
 use anyhow::Result;
 use e2e::cluster::{Cluster, SECOND_CLUSTER};
+use e2e::network;
 use e2e::process::Process;
-use e2e::{launch, network};
 use serde_json::Value;
 
 use super::{check_since, pack, stored, unpack};

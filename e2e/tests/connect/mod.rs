@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::kafka::disk;
 use e2e::process::{Process, wait_until, wait_until_every};
-use e2e::server::{free_port, klamm_binary};
-use e2e::{cache, connect, launch};
+use e2e::server::klamm_binary;
+use e2e::{cache, connect};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use world::Disk;
@@ -45,7 +45,7 @@ fn manifest(resources: &[Value]) -> String {
 
 impl Up {
     fn start(kafka_home: &Path, resources: &[Value]) -> Result<Self> {
-        let (dir, ports) = (tempfile::tempdir()?, [free_port()?, free_port()?]);
+        let (dir, ports) = (tempfile::tempdir()?, [launch::free_port()?, launch::free_port()?]);
         let cluster = json!({
             "replicas": 1, "storage": { "size": "1Gi" },
             "listeners": [{ "name": "client", "port": 9092, "tls": true, "authentication": { "type": "SCRAM" } }],
@@ -64,19 +64,8 @@ impl Up {
     }
 
     fn launch(dir: &Path, port: u16, kafka_home: &Path) -> Result<Process> {
-        let mut up = launch::isolated(klamm_binary()?);
-        up.args([
-            "up",
-            "-f",
-            "yaml",
-            "--http",
-            "off",
-            "--console",
-            "off",
-            "--listen",
-            &format!("127.0.0.1:{port}"),
-        ]);
-        up.current_dir(dir)
+        let mut up = launch::up(klamm_binary()?, dir, format!("127.0.0.1:{port}"));
+        up.args(["-f", "yaml"])
             .env("KAFKA_HOME", kafka_home)
             .env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
         launch::start("up", &mut up, || dir.join(".klamm/demo/status.json").exists())

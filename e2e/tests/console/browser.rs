@@ -7,7 +7,6 @@ use e2e::cache;
 use e2e::cluster::Cluster;
 use e2e::console::{BROWSER_TOOLS, Console};
 use e2e::process::{Process, wait_until};
-use e2e::server::free_port;
 
 use super::{console_with_login, secured_broker};
 
@@ -28,7 +27,8 @@ fn logins_start_and_end() -> Result<()> {
     if cache::is_skipped("the console in a browser", BROWSER_TOOLS)? {
         return Ok(());
     }
-    let (broker, issuer) = (secured_broker()?, format!("http://127.0.0.1:{}", free_port()?));
+    let (broker, issuer) =
+        (secured_broker()?, format!("http://127.0.0.1:{}", launch::free_port()?));
     let console =
         console_with_login(&broker, &format!("--oidc-issuer {issuer} --oidc-client-id console"))?;
     let mut test = console.browser_test("login.mjs", &broker.admin.to_string())?;

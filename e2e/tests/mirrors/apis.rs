@@ -159,7 +159,7 @@ fn all_versions_answer_for_a_tiered_topic() -> Result<()> {
 fn all_versions_answer_for_a_validated_topic() -> Result<()> {
     let cluster = start_one(&[
         "klamm.schema.registry.enable=true",
-        &format!("klamm.schema.registry.listener=127.0.0.1:{}", free_port()?),
+        &format!("klamm.schema.registry.listener=127.0.0.1:{}", launch::free_port()?),
     ])?;
     check_all_versions(&cluster, || {
         cluster.run_klamm(&format!("{CREATE} -c klamm.schema.value.validation=full")).map(drop)

@@ -18,7 +18,6 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use e2e::cluster::{Cluster, SECOND_CLUSTER};
 use e2e::process::{Process, wait_until};
-use e2e::server::free_port;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SMALL: [&str; 5] = [
@@ -209,10 +208,8 @@ fn a_strict_topic_resource_keeps_the_mirrored_retention() -> Result<()> {
          {head} Mirror\nmetadata: {{name: m}}\nspec: {{{cluster}, source: {{bootstrap: '{}'}}, topics: [orders], state: CutOver}}\n",
         source.bootstrap()
     );
-    let (mut up, address) = (
-        source.command("up -f - --http off --console off")?,
-        format!("127.0.0.1:{}", free_port()?),
-    );
+    let (mut up, address) =
+        (source.command("up -f - --http off --console off")?, launch::free_address()?.to_string());
     let mut up: Process =
         Process::start("up", up.args(["--listen", &address]).current_dir(&dir), |_| None)?;
     up.write(&manifest)?;

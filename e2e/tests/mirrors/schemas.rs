@@ -16,7 +16,7 @@ pub(super) struct Registry {
 impl Registry {
     pub(super) fn start_pair() -> Result<[Self; 2]> {
         let start = |own: &[&str]| -> Result<Self> {
-            let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+            let address = launch::free_address()?;
             let listener = format!("klamm.schema.registry.listener={address}");
             Ok(Self {
                 cluster: Cluster::start(

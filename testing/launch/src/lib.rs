@@ -1,28 +1,13 @@
-//! The commands with which tests start Klamm. They are separate from `e2e`, so that `cargo test` need not build that.
+//! The one way in which tests and benchmarks start Klamm and other programs, wait for them and stop them.
+//!
+//! It is separate from `e2e`, so that `cargo test` need not build that.
 
-use std::ffi::OsStr;
-use std::process::Command;
+#![allow(clippy::disallowed_methods, reason = "it runs real processes in real time")]
 
-/// A command without the inherited variables that Klamm would read as settings.
-pub fn isolated(program: impl AsRef<OsStr>) -> Command {
-    let mut command = Command::new(program);
-    for (name, _) in std::env::vars_os() {
-        if [b"KLAMM_", b"KAFKA_"].iter().any(|it| name.as_encoded_bytes().starts_with(*it)) {
-            command.env_remove(name);
-        }
-    }
-    command
-}
+mod klamm;
+mod ports;
+pub mod process;
 
-/// `klamm broker` with `key=value` settings. A later setting overrides an earlier one.
-pub fn broker<S: AsRef<OsStr>>(
-    binary: impl AsRef<OsStr>,
-    settings: impl IntoIterator<Item = S>,
-) -> Command {
-    let mut command = isolated(binary);
-    command.env("RUST_BACKTRACE", "0").arg("broker");
-    for setting in settings {
-        command.arg("--set").arg(setting);
-    }
-    command
-}
+pub use klamm::{Broker, isolated, up};
+pub use ports::{free_address, free_port, free_ports};
+pub use process::{Process, start};

@@ -88,7 +88,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("fuzz-schemas", &["schemas"]),
     ("wire-oracle", &["wire"]),
     ("e2e", &["auth", "client", "crds", "wire", "world", "storage", "engine", "config", "launch"]),
-    ("bench", &["bucket", "client", "config", "world", "wire", "e2e"]),
+    ("bench", &["bucket", "client", "config", "world", "wire", "e2e", "launch"]),
     ("xtask", &["crds", "config", "wire"]),
 ];
 

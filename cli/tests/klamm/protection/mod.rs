@@ -1,6 +1,6 @@
 //! Owners and deleted topics on the command line, under `klamm up`.
 
-use crate::process::{Background, Ports, Shell, Up, eventually, klamm, write};
+use crate::process::{Background, Shell, Up, binary, eventually, free_ports, klamm, write};
 
 fn document(kind: &str, metadata: &str, spec: &str) -> String {
     format!(
@@ -184,19 +184,19 @@ fn deleted_topic_without_a_leader_is_reported() {
 #[test]
 #[ignore = "slow; `cargo xtask test` runs it"]
 fn mirror_does_not_delete_a_protected_subject() {
-    let registry = Ports::reserve(1);
+    let registry = free_ports(1);
     let cluster = cluster("schemaRegistry: {}");
     let schema = document(
         "Schema",
         "name: a-value",
         r#"clusterRef: {name: demo}, schema: '"int"', deletionProtection: true"#,
     );
-    let source = Up::with_registry(1, &(cluster.clone() + &schema), registry.first);
+    let source = Up::with_registry(1, &(cluster.clone() + &schema), registry);
     eventually("the schema is registered", || source.ok("schema list").contains("a-value"));
     source.ok("topic create a");
     let spec = format!(
         "clusterRef: {{name: demo}}, topics: [a], source: {{bootstrap: '{}', schemaRegistry: 'http://127.0.0.1:{}'}}",
-        source.bootstrap, registry.first
+        source.bootstrap, registry
     );
     let mirroring = cluster.clone() + &document("Mirror", "name: copy", &spec);
     let standby = Up::with(&mirroring);
@@ -251,10 +251,9 @@ fn an_unchanged_mirror_adds_nothing_to_the_audit_log() {
         + &document("Mirror", "name: copy", &spec);
     let dir = tempfile::tempdir().unwrap();
     write(&dir.path().join("standby.yaml"), &manifest);
-    let ports = Ports::reserve(8);
-    let mut up = klamm(dir.path());
-    up.args(["up", "-f", "standby.yaml", "--http", "off", "--console", "off", "--listen"]);
-    up.arg(format!("127.0.0.1:{}", ports.first)).env("KLAMM_LOG", "audit=info");
+    let port = free_ports(8);
+    let mut up = launch::up(binary(), dir.path(), format!("127.0.0.1:{port}"));
+    up.args(["-f", "standby.yaml"]).env("KLAMM_LOG", "audit=info");
     let standby = Background::start(&mut up, "");
     let requests_with_topics = |count: u64| {
         eventually("the status has the topics", || {

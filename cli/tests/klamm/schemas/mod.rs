@@ -1,6 +1,6 @@
 //! The Schema resource under `klamm up`, `klamm schema`, and encoding and decoding.
 
-use crate::process::{Ports, Shell, Up, eventually, write};
+use crate::process::{Shell, Up, eventually, free_ports, write};
 
 const SAMPLE: &str = include_str!("../../../../manifests/samples/schemas.yaml");
 
@@ -109,14 +109,14 @@ fn a_protected_cluster_is_not_deleted_and_keeps_its_topics_and_subjects() {
 
 #[test]
 fn an_import_over_tls_keeps_ids_references_and_deletions() {
-    let port = Ports::reserve(1);
+    let port = free_ports(1);
     let secured = format!(
         "{}  listeners: [{{name: client, port: 9092, tls: true, authentication: {{type: SCRAM}}}}]\n\
          ---\napiVersion: klamm.io/v1alpha1\nkind: User\nmetadata: {{name: app}}\n\
          spec: {{clusterRef: {{name: typed}}, authentication: {{type: SCRAM}}}}\n",
         cluster()
     );
-    let source = Up::with_registry(6, &secured, port.first);
+    let source = Up::with_registry(6, &secured, port);
     source.wait_for("User default/app InSync");
     let secret = source.dir.path().join(".klamm/typed/secrets/default/app").display().to_string();
     let run = |line: &str, text: &str| {
@@ -132,8 +132,7 @@ fn an_import_over_tls_keeps_ids_references_and_deletions() {
     assert_eq!(run("delete old", "").code, 0);
 
     let target = Up::with(cluster());
-    let import =
-        format!("schema import https://127.0.0.1:{} --source-ca {secret}/ca.crt", port.first);
+    let import = format!("schema import https://127.0.0.1:{port} --source-ca {secret}/ca.crt");
     assert!(target.run(&import).err.contains("401"));
     for _ in 0..2 {
         assert_eq!(
@@ -186,8 +185,8 @@ fn schema_commands_have_no_unrequested_side_effects() {
 
 #[test]
 fn an_imported_context_keeps_an_id_that_the_default_one_also_has() {
-    let port = Ports::reserve(1);
-    let (source, target) = (Up::with_registry(1, cluster(), port.first), Up::with(cluster()));
+    let port = free_ports(1);
+    let (source, target) = (Up::with_registry(1, cluster(), port), Up::with(cluster()));
     let record = r#"{"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}"#;
     assert_eq!(source.run_with("schema register :.old:r - -t avro", record).code, 0);
     let list = r#"{"type": "array", "items": "R"}"#;
@@ -198,7 +197,7 @@ fn an_imported_context_keeps_an_id_that_the_default_one_also_has() {
     for (subject, text) in [("one", "\"int\""), ("two", "\"string\"")] {
         assert_eq!(target.run_with(&format!("schema register {subject} - -t avro"), text).code, 0);
     }
-    let import = format!("schema import http://127.0.0.1:{}", port.first);
+    let import = format!("schema import http://127.0.0.1:{port}");
     assert_eq!(target.ok(&import), "imported 2 versions\n");
     target.ok("topic create a -c klamm.schema.value.validation=full -c klamm.schema.value.subject=:.old:a-value");
     assert_eq!(target.run_with("produce a --encode=:.old:a-value", r#"[{"n":1}]"#).code, 0);

@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 use e2e::cache;
 use e2e::process::{Process, wait_until};
 use e2e::s3::OWNER;
-use e2e::server::free_port;
 
 use crate::real_store::{RECORDS, TIMEOUT, request, start_broker, tier_and_restore};
 
@@ -56,7 +55,7 @@ pub(super) fn run() -> Result<()> {
     let dir = tempfile::tempdir()?;
     fs::write(dir.path().join("AWS_ACCESS_KEY_ID"), OWNER.0)?;
     fs::write(dir.path().join("AWS_SECRET_ACCESS_KEY"), OWNER.1)?;
-    let address = format!("127.0.0.1:{}", free_port()?);
+    let address = launch::free_address()?.to_string();
     let mut minio = Command::new("minio");
     minio.args(["server", "--address", &address, "data"]).current_dir(&dir).env("HOME", dir.path());
     minio.envs([("MINIO_ROOT_USER", OWNER.0), ("MINIO_ROOT_PASSWORD", OWNER.1)]);

@@ -3,10 +3,10 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use e2e::cache;
 use e2e::pages::{self, Page, Shell};
 use e2e::process::Process;
 use e2e::server::klamm_binary;
-use e2e::{cache, launch};
 
 /// What the commands on a page may use from the repository.
 const COPIED: &str = "charts examples manifests";
@@ -87,7 +87,8 @@ impl Network {
         let mut unshare = Command::new("unshare");
         unshare.args((!is_root).then_some("--map-root-user")).current_dir(&dir);
         unshare.args(["--net", "sh", "-c", "ip link set lo up && touch ready && exec cat"]);
-        let holder = launch::start("network", &mut unshare, || dir.path().join("ready").exists())?;
+        let holder: Process =
+            launch::start("network", &mut unshare, || dir.path().join("ready").exists())?;
         Ok(Self { holder, is_root })
     }
 

@@ -4,9 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use e2e::launch;
 use e2e::library;
-use e2e::server::{free_port, klamm_binary};
+use e2e::server::klamm_binary;
 
 const PARTS: [&str; 4] = ["serializers", "roundtrip", "kills", "verdicts"];
 
@@ -40,7 +39,8 @@ pub(super) fn run(args: &Args) -> Result<()> {
             );
             script.arg(tables);
         } else {
-            let ports: Result<Vec<_>> = (0..6).map(|_| Ok(free_port()?.to_string())).collect();
+            let ports: Result<Vec<_>> =
+                (0..6).map(|_| Ok(launch::free_port()?.to_string())).collect();
             script.arg(klamm_binary()?).arg(ports?.join(","));
         }
         if part == "serializers" || part == "roundtrip" {

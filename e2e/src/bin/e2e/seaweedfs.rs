@@ -7,7 +7,6 @@ use anyhow::{Context, Result, ensure};
 use e2e::cache;
 use e2e::process::{Process, wait_until};
 use e2e::s3::OWNER;
-use e2e::server::free_port;
 
 use crate::real_store::{RECORDS, TIMEOUT, request, tier_and_restore};
 
@@ -19,7 +18,7 @@ pub(super) struct Args;
 pub(super) fn run() -> Result<()> {
     let missing = cache::missing_tools(&["weed", "curl"]);
     ensure!(missing.is_empty(), "not installed: {missing:?}; weed is in conda-forge's seaweedfs");
-    let (dir, port) = (tempfile::tempdir()?, free_port()?);
+    let (dir, port) = (tempfile::tempdir()?, launch::free_port()?);
     let mut weed = Command::new("weed");
     weed.args([
         "server",
@@ -36,7 +35,7 @@ pub(super) fn run() -> Result<()> {
         &format!("-s3.port={port}"),
     ]);
     for part in ["master", "volume", "filer"] {
-        weed.arg(format!("-{part}.port={}", free_port()?));
+        weed.arg(format!("-{part}.port={}", launch::free_port()?));
     }
     for (name, value) in [("AWS_ACCESS_KEY_ID", OWNER.0), ("AWS_SECRET_ACCESS_KEY", OWNER.1)] {
         weed.env(name, value);

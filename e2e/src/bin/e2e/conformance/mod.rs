@@ -13,7 +13,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, ClusterSpec, Product};
 use e2e::kafka::Kafka;
-use e2e::launch;
 use e2e::process::Process;
 use e2e::sandbox::{self, Sandbox};
 use e2e::{cache, requests, server};
@@ -138,20 +137,22 @@ fn start_broker(
 ) -> Result<Process> {
     let file = dir.join("server.properties");
     fs::write(&file, format!("{SETTINGS}{settings}\nlog.dirs={}/data\n", dir.display()))?;
-    let mut command = if kafka.is_some() { Command::new("java") } else { launch::isolated(klamm) };
-    match kafka {
+    let mut command = match kafka {
         Some(kafka) => {
-            let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", &file.to_string_lossy()];
-            kafka.run_tool("kafka.tools.StorageTool", &format)?;
-            command.args(["-Xmx2g", "-cp"]).arg(kafka.classpath()).arg("kafka.Kafka")
+            kafka.format(&file, &dir.join("data"))?;
+            kafka.broker_command(&file, &["-Xmx2g"])
         }
-        None => command.args(["broker", "--config"]),
+        None => {
+            let mut command = launch::isolated(klamm);
+            command.args(["broker", "--config"]).arg(file);
+            command
+        }
     };
     let find = wire::FindCoordinatorRequest {
         coordinator_keys: vec!["ready".into()],
         ..Default::default()
     };
-    launch::start("broker", command.arg(file), || {
+    launch::start("broker", &mut command, || {
         let response =
             requests::send_request(([127, 0, 0, 1], 9092).into(), &find, Duration::from_secs(5));
         response.is_ok_and(|response| response.coordinators.iter().all(|it| it.error_code == 0))

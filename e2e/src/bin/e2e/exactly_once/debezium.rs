@@ -5,7 +5,6 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use e2e::cache;
 use e2e::postgres::Postgres;
-use e2e::server::free_port;
 use serde_json::Value;
 
 use super::harness::{ROUNDS, Worker, consume, java, source, start_cluster};
@@ -23,7 +22,8 @@ pub(crate) fn run() -> Result<()> {
     sql(schema)?;
 
     let mut cluster = start_cluster(&[TOPIC], &[])?;
-    let (bootstrap, url) = (cluster.bootstrap(), format!("http://127.0.0.1:{}", free_port()?));
+    let (bootstrap, url) =
+        (cluster.bootstrap(), format!("http://127.0.0.1:{}", launch::free_port()?));
     connect.args(["org.apache.kafka.connect.cli.ConnectDistributed", "worker.properties"]);
     connect.envs(database).env("BOOTSTRAP_SERVERS", &bootstrap).env("CONNECT_URL", &url);
     let mut worker = Worker::start(connect)?;
