@@ -36,7 +36,7 @@ impl Failure {
     }
 
     pub(crate) fn of_kind(kind: Kind, message: impl fmt::Display) -> Self {
-        Self(ErrorReport::new(kind, message))
+        Self(ErrorReport::parse_as(kind, message))
     }
 
     /// Returns a usage error, with exit code 2.
@@ -109,7 +109,7 @@ impl From<RegistryError> for Failure {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::Client(error) => error.into(),
-            RegistryError::Refused { message, .. } => Self::new(message),
+            RegistryError::Refused(report) => Self(report.with_kind(Kind::Failed)),
         }
     }
 }
@@ -119,7 +119,7 @@ impl From<records::Error> for Failure {
         match error {
             records::Error::Client(error) => error.into(),
             records::Error::Registry(error) => error.into(),
-            other => Self::new(other),
+            records::Error::Found(problem) => Self(problem.with_kind(Kind::Failed)),
         }
     }
 }

@@ -88,9 +88,9 @@ impl Attempt<'_> {
         } else if for_name().count() >= FAILURES_PER_NAME
             || for_address.count() >= FAILURES_PER_ADDRESS
         {
-            return Err(Problem::too_many(
-                "too many logins have failed; hint: try again in a minute",
-            ));
+            return Err(
+                Problem::too_many("too many logins have failed").hint("try again in a minute")
+            );
         }
         self.has_failed = true;
         Ok(())

@@ -113,9 +113,8 @@ impl Request {
     pub(crate) fn expect_only(&self, known: &[&[&str]]) -> Result<()> {
         for (name, value) in self.fields() {
             if !known.iter().any(|names| names.contains(&name)) {
-                return Err(Problem::invalid(format_args!(
-                    "unknown parameter `{name:.100}`; hint: /openapi.json lists the parameters"
-                )));
+                return Err(Problem::invalid(format_args!("unknown parameter `{name:.100}`"))
+                    .hint("/openapi.json lists the parameters"));
             } else if name != "partition" && value != self.text(name) {
                 return Err(Problem::invalid(format_args!("{name} is given twice")));
             }
@@ -143,10 +142,10 @@ impl Request {
     }
 
     /// Parses a field, unless it is blank.
-    pub(crate) fn parse_with<T>(
+    pub(crate) fn parse_with<T, E: std::fmt::Display>(
         &self,
         name: &str,
-        parse: impl Fn(&str) -> std::result::Result<T, String>,
+        parse: impl Fn(&str) -> std::result::Result<T, E>,
     ) -> Result<Option<T>> {
         let text = Some(self.text(name).trim()).filter(|it| !it.is_empty());
         text.map(parse)

@@ -64,9 +64,8 @@ pub(crate) async fn stream(
         Some(match Box::pin(live.next_events()).await {
             Ok(text) => (text.into(), Some(live)),
             Err(_) if live.has_credentials && live.session.has_ended() => {
-                let problem = Problem::unavailable(
-                    "the login has expired; hint: reconnect with Last-Event-ID",
-                );
+                let problem = Problem::unavailable("the login has expired")
+                    .hint("reconnect with Last-Event-ID");
                 (live.report("interrupted", &problem).into(), None)
             }
             Err(problem) => (live.report("failed", &problem).into(), None),

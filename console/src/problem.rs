@@ -5,6 +5,7 @@ use std::fmt::Display;
 use client::admin::schemas::RegistryError;
 use error_report::ErrorReport;
 use hyper::StatusCode;
+use records::ProblemKind;
 use wire::ErrorCode;
 
 pub(crate) type Result<T> = std::result::Result<T, Problem>;
@@ -21,6 +22,15 @@ impl Problem {
     pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
         let ErrorReport { message, hint, .. } = ErrorReport::parse(message);
         Self { status, message, hint }
+    }
+
+    /// Says what to do about it, after any hint that its cause has given.
+    pub(crate) fn hint(self, hint: impl Display) -> Self {
+        let hint = match self.hint {
+            Some(first) => format!("{first}; {hint}"),
+            None => hint.to_string(),
+        };
+        Self { hint: Some(hint), ..self }
     }
 
     pub(crate) fn invalid(message: impl Display) -> Self {
@@ -68,9 +78,9 @@ impl From<client::Error> for Problem {
         let status = match (&error, error.code()) {
             (Authentication { .. }, _) => StatusCode::UNAUTHORIZED,
             (Disconnected { is_private: true, .. }, _) => {
-                let cause = "the brokers do not serve this on the console's listener; hint: it needs an internal \
-                             listener, or a Klamm cluster with ACLs";
-                return Self::new(StatusCode::NOT_IMPLEMENTED, cause);
+                let cause = "the brokers do not serve this on the console's listener";
+                return Self::new(StatusCode::NOT_IMPLEMENTED, cause)
+                    .hint("it needs an internal listener, or a Klamm cluster with ACLs");
             }
             (Unsupported { .. }, _) | (_, Some(ErrorCode::SecurityDisabled)) => {
                 StatusCode::NOT_IMPLEMENTED
@@ -86,9 +96,8 @@ impl From<client::Error> for Problem {
                     }
                     _ => "",
                 };
-                return Self::forbidden(format_args!(
-                    "{error}; hint: ask an administrator for the missing ACL{needs}"
-                ));
+                return Self::forbidden(&error)
+                    .hint(format!("ask an administrator for the missing ACL{needs}"));
             }
             (
                 _,
@@ -120,11 +129,9 @@ impl From<RegistryError> for Problem {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::Client(error) => error.into(),
-            RegistryError::Refused { code, message } => {
-                // The first three digits of a registry's error code are its HTTP status.
-                let status =
-                    u16::try_from(if code < 1000 { code } else { code / 100 }).unwrap_or(0);
-                Self::new(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), message)
+            RegistryError::Refused(ErrorReport { kind, message, hint }) => {
+                let status = StatusCode::from_u16(kind.status()).unwrap_or(StatusCode::BAD_GATEWAY);
+                Self { status, message, hint }
             }
         }
     }
@@ -135,8 +142,15 @@ impl From<records::Error> for Problem {
         match error {
             records::Error::Client(error) => error.into(),
             records::Error::Registry(error) => error.into(),
-            records::Error::NotFound(message) => Self { hint: None, ..Self::not_found(message) },
-            records::Error::Invalid(message) => Self::invalid(message),
+            records::Error::Found(ErrorReport { kind, message, hint }) => match kind {
+                // These hints name commands.
+                ProblemKind::NotFound => {
+                    Self { status: StatusCode::NOT_FOUND, message, hint: None }
+                }
+                ProblemKind::Invalid | ProblemKind::Refused | ProblemKind::Unreadable => {
+                    Self { status: StatusCode::UNPROCESSABLE_ENTITY, message, hint }
+                }
+            },
         }
     }
 }

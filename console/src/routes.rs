@@ -199,7 +199,7 @@ async fn call_api(ctx: &Context) -> Result<Response> {
         (_, ["topics"] | ["topics", _, "records" | "events"]) => Ok(only("GET, HEAD")),
         (_, ["topics", _]) => Ok(only("GET, HEAD, POST")),
         (_, ["topics", _, "commits"] | ["topics", _, "partitions", _]) => Ok(only("POST")),
-        _ => Err(Problem::not_found("there is no such route; hint: /openapi.json lists them")),
+        _ => Err(Problem::not_found("there is no such route").hint("/openapi.json lists them")),
     }
 }
 

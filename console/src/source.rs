@@ -66,8 +66,8 @@ pub(crate) fn check(
         && !names.any(|it| it.eq_ignore_ascii_case(host))
     {
         return Err(Problem::forbidden(
-            "the console does not answer to this host name; hint: use its own address, or name this one in the Cluster's `console.url`, or in `klamm console --url`",
-        ));
+            "the console does not answer to this host name",
+        ).hint("use its own address, or name this one in the Cluster's `console.url`, or in `klamm console --url`"));
     }
     if is_invited {
         return Ok(());

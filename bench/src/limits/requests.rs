@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use client::admin::schemas::RegistryErrorKind;
 use client::admin::{Acl, AclFilter, ConfigResource, GroupReset, NewTopic};
 use client::{Admin, Error, TopicPartition};
 use serde_json::json;
@@ -171,7 +172,9 @@ pub(super) async fn delete(admin: &Admin, kind: Kind, index: usize) -> Result<()
                     .registry("DELETE", &format!("/subjects/{id}{query}"), &json!(null))
                     .await
                 {
-                    Err(error) if error.code() != Some(40401) => return Err(error.into()),
+                    Err(error) if error.kind() != Some(RegistryErrorKind::SubjectNotFound) => {
+                        return Err(error.into());
+                    }
                     _ => {}
                 }
             }

@@ -15,7 +15,7 @@ use wire::record::{Batches, Limits};
 use world::tasks::{Pool, blocking, spawn_local};
 
 use super::log::{self, Log, Position};
-use super::{Available, QUEUE_MAX, Registry, Snapshot, SyncRequest};
+use super::{Available, QUEUE_MAX, Registry, Snapshot, SyncRequest, Unavailable};
 use crate::controller_client::ControllerChannel;
 use crate::peer_connections::PeerConnections;
 
@@ -62,7 +62,7 @@ impl Follower<'_> {
     async fn catch_up(&mut self, is_requested: bool) -> Available<()> {
         let node = Arc::clone(&self.registry.node);
         if !node.lifecycle.is_serving() {
-            return Err("the broker is starting".to_owned());
+            return Err(Unavailable::Starting);
         }
         if node.state().image.topic(SCHEMA_REGISTRY).is_none() {
             self.publish(Snapshot::default());
@@ -72,7 +72,7 @@ impl Follower<'_> {
             let mut failed =
                 self.controller.create_topics(&node.state(), [SCHEMA_REGISTRY.to_owned()]).await;
             if let Some((_, (_, reason))) = failed.pop_first() {
-                return Err(format!("cannot create {SCHEMA_REGISTRY}: {reason}"));
+                return Err(Unavailable::NotCreated(reason.to_string()));
             }
         }
         let ((leader, start), current, now) =
@@ -93,7 +93,7 @@ impl Follower<'_> {
             let apply = move || {
                 replay(&mut state, position.offset, &batches)
                     .map(|next| (state, next))
-                    .map_err(|error| format!("cannot read its log: {error}"))
+                    .map_err(|error| Unavailable::Unreadable(error.to_string()))
             };
             (state, position.offset) = blocking(&*node.world.tasks, Pool::Read, apply).await?;
             batches = if position.offset < end {
@@ -144,7 +144,8 @@ impl Follower<'_> {
         match response.error_code {
             0 => Ok((response.batches, response.end_offset)),
             code => {
-                Err(format!("broker {leader} returned error {code}: {}", response.error_message))
+                let response = format!("error {code}: {}", response.error_message);
+                Err(Unavailable::LeaderFailed { leader, response })
             }
         }
     }

@@ -11,6 +11,7 @@ use schemas::registry::Record;
 use wire::record::{BatchBuilder, Codec, NewRecord};
 
 use super::Available;
+use super::Unavailable;
 use crate::ids::PartitionId;
 use crate::log_reader::check_leader_read;
 use crate::log_reader::{LogReader, Reader};
@@ -22,7 +23,6 @@ use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::ReplicaManager;
 use crate::tier::TieredStorage;
 
-pub(super) const STOPPING: &str = "the broker is stopping";
 const CHUNK_BYTES: usize = 1 << 20;
 /// How long a read waits for records that are written but not committed.
 const COMMIT_WAIT: Duration = Duration::from_secs(2);
@@ -43,10 +43,10 @@ impl Position {
     }
 
     fn on_leader(self, replicas: &Rc<ReplicaManager>) -> Available<PartitionRef> {
-        let partition = replicas.partition(self.partition()).map_err(|error| error.to_string())?;
+        let partition = replicas.partition(self.partition()).map_err(Unavailable::replica)?;
         let is_leader = &*partition.borrow().name().topic == SCHEMA_REGISTRY
             && check_leader_read(replicas, &partition.borrow(), self.epoch).is_none();
-        if is_leader { Ok(partition) } else { Err("its leader is changing".to_owned()) }
+        if is_leader { Ok(partition) } else { Err(Unavailable::LeaderChanging) }
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn leader(node: &Node) -> Available<(BrokerId, Position)> {
             Position { topic: topic.id, epoch: partition.leader_epoch.0, offset: 0 },
         ))
     });
-    result.ok_or_else(|| format!("{SCHEMA_REGISTRY} has no leader"))
+    result.ok_or(Unavailable::NoLeader)
 }
 
 /// The first leader epoch after the log was last shortened.
@@ -103,12 +103,12 @@ impl Log {
                 }
                 Ok(Some((start, offsets.end)))
             });
-            if let Some(range) = attempt.await.ok_or(STOPPING)?? {
+            if let Some(range) = attempt.await.ok_or(Unavailable::Stopping)?? {
                 break range;
             }
             tokio::select! {
                 biased;
-                () = clock.sleep_until(deadline) => return Err("its last change is not replicated yet".to_owned()),
+                () = clock.sleep_until(deadline) => return Err(Unavailable::NotReplicated),
                 () = wait.ready() => {}
             }
         };
@@ -126,7 +126,7 @@ impl Log {
             Reader::Loader { view: FetchIsolation::HighWatermark, leader_epoch: from.epoch };
         let reader = LogReader { replicas: &self.replicas, tiers: &self.tiers, reader: &reader };
         let result = reader.read_partition(id, start, CHUNK_BYTES).await;
-        result.check().map_err(|code| format!("cannot read its log: {}", code.name()))?;
+        result.check().map_err(|code| Unavailable::Unreadable(code.name().to_owned()))?;
         Ok((
             result.records.chunks().map(|chunk| &chunk[..]).collect::<Vec<_>>().concat().into(),
             end,
@@ -148,17 +148,21 @@ impl Log {
         let (id, batch) = (end.partition(), builder.finish());
         let started = self.replicas.on_owner(id, move |replicas| {
             if end.on_leader(replicas)?.borrow().log().queued_end() != end.offset {
-                return Err("another change came first".to_owned());
+                return Err(Unavailable::Conflict);
             }
             Ok(replicas.append_internal(id, batch))
         });
-        let outcome = started.await.ok_or(STOPPING)??.await.map_err(|_| STOPPING)?;
-        outcome.map_err(|error| error.to_string())?;
+        let outcome = started
+            .await
+            .ok_or(Unavailable::Stopping)??
+            .await
+            .map_err(|_| Unavailable::Stopping)?;
+        outcome.map_err(Unavailable::replica)?;
         // If the only replica loses this batch, its checkpoint must show that, or the schema's ID would be reused.
         let state = self.replicas.node.state();
         let partition = state.image.topic_by_id(id.topic).and_then(|it| it.partition(id.index));
         if partition.is_some_and(|it| it.replicas.len() == 1) {
-            self.replicas.checkpoints.write().await.map_err(|error| error.to_string())?;
+            self.replicas.checkpoints.write().await.map_err(Unavailable::replica)?;
         }
         Ok(())
     }
@@ -175,5 +179,5 @@ pub(super) async fn send_to_leader<R: wire::Request>(
     connections
         .send(key, request, PEER_TIMEOUT)
         .await
-        .map_err(|error| format!("broker {leader}: {error}"))
+        .map_err(|error| Unavailable::LeaderUnreachable { leader, cause: error.to_string() })
 }

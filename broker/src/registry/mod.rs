@@ -5,6 +5,7 @@
 //! forwarded to the partition's leader.
 
 mod access;
+mod error;
 mod follower;
 mod log;
 mod validation;
@@ -25,6 +26,8 @@ use wire::ownership::{Actor, Change, Object, ObjectKind};
 use world::tasks::{Pool, blocking};
 
 use self::access::Access;
+use self::error::ReadOnly;
+pub(crate) use self::error::Unavailable;
 pub(crate) use self::log::{Log, Position};
 pub(crate) use self::validation::{Policy, ValidationOutcome, Violations, warn_if_disabled};
 use crate::controller_client::ControllerChannel;
@@ -46,8 +49,8 @@ const CONCURRENT_REQUESTS_MAX: usize = 2;
 /// pool stay free for quick batches and REST requests.
 const SLOW_BATCHES_MAX: usize = 2;
 
-/// The result of an operation on the registry's log. The error says why the log is unavailable.
-type Available<T> = Result<T, String>;
+/// The result of an operation on the registry's log.
+type Available<T> = Result<T, Unavailable>;
 type SyncRequest = oneshot::Sender<Available<()>>;
 
 /// The registry as of a position in its log.
@@ -138,7 +141,7 @@ impl Registry {
             match self.attempt(session, actor, &request).await {
                 Ok(response) => break response,
                 Err(reason) if clock.tick() >= deadline => {
-                    break ApiError::unavailable(&reason).into();
+                    break ApiError::unavailable(reason).into();
                 }
                 Err(_) => clock.sleep(RETRY_PAUSE).await,
             }
@@ -152,14 +155,14 @@ impl Registry {
     pub(crate) async fn serve_forwarded(&self, session: &Session, request: Request) -> Response {
         // Return a retriable error, because the forwarding broker may have newer metadata.
         if let Err(reason) = self.check_writable() {
-            return ApiError::unavailable(&reason).into();
+            return ApiError::unavailable(reason).into();
         }
         // Audit the change here too. If clients share the inter-broker listener, the sender may not
         // be a broker that has already logged it.
         access::audit_change(&self.node, session, "forwarded ", &request);
         self.write(Arc::new(request), None)
             .await
-            .unwrap_or_else(|reason| ApiError::unavailable(&reason).into())
+            .unwrap_or_else(|reason| ApiError::unavailable(reason).into())
     }
 
     async fn attempt(
@@ -169,7 +172,7 @@ impl Registry {
         request: &Arc<Request>,
     ) -> Available<Response> {
         if !self.node.lifecycle.is_serving() {
-            return Err("the broker is starting".to_owned());
+            return Err(Unavailable::Starting);
         }
         let access = Access::for_session(&self.node, session);
         if request.is_immutable() {
@@ -203,19 +206,17 @@ impl Registry {
         access::audit_change(&self.node, session, "", request);
         match self.write(Arc::clone(request), Some((position, decision))).await {
             // Do not retry a DELETE: deleting the latest version twice would delete two versions.
-            Err(reason) if request.method == "DELETE" => Ok(ApiError::unavailable(&reason).into()),
+            Err(reason) if request.method == "DELETE" => Ok(ApiError::unavailable(reason).into()),
             result => result,
         }
     }
 
-    fn check_writable(&self) -> Result<(), String> {
+    fn check_writable(&self) -> Result<(), ReadOnly> {
         let image = &self.node.state().image;
         if image.is_read_only_copy() {
-            return Err("This cluster is a read-only copy".to_owned());
+            return Err(ReadOnly::Copy);
         }
-        image.feature(SCHEMA_VERSION).map(drop).ok_or_else(|| {
-            format!("Changes require {SCHEMA_VERSION} 1; hint: run `klamm cluster finalize`")
-        })
+        image.feature(SCHEMA_VERSION).map(drop).ok_or(ReadOnly::NotFinalized)
     }
 
     /// Runs a request against the current snapshot, and returns that snapshot's position.
@@ -256,7 +257,7 @@ impl Registry {
             if !decision.records.is_empty()
                 && let Err(refusal) = changes.take().into_iter().try_for_each(check)
             {
-                decision.response = ApiError::not_permitted(refusal.to_string()).into();
+                decision.response = ApiError::not_permitted(refusal).into();
                 decision.records.clear();
             }
             (snapshot.position, decision)
@@ -292,13 +293,8 @@ impl Registry {
         let exchange = async {
             // If the task has ended, the reply channel closes too.
             let _ = queue.send(message(sender)).await;
-            receiver.await.map_err(|_| log::STOPPING)?
+            receiver.await.map_err(|_| Unavailable::Stopping)?
         };
-        self.node
-            .world
-            .clock
-            .timeout(timeout, exchange)
-            .await
-            .unwrap_or_else(|| Err("timed out waiting for its log".to_owned()))
+        self.node.world.clock.timeout(timeout, exchange).await.unwrap_or(Err(Unavailable::TimedOut))
     }
 }

@@ -179,7 +179,7 @@ impl Registry {
         if findings.needs_sync {
             match self.sync().await {
                 Err(reason) if policy.is_enforced => {
-                    return (batch, ValidationOutcome::Retry(reason));
+                    return (batch, ValidationOutcome::Retry(reason.to_string()));
                 }
                 _ if self.snapshot().position == before => {}
                 _ => (batch, findings) = self.examine_in_pool(policy, batch).await,

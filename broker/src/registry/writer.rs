@@ -12,7 +12,7 @@ use wire::SchemaRegistryRequest;
 use wire::ownership::Actor;
 
 use super::log::{self, Log, Position};
-use super::{Available, Registry};
+use super::{Available, Registry, Unavailable};
 use crate::peer_connections::PeerConnections;
 
 /// An authorized request that changes the registry.
@@ -50,11 +50,11 @@ pub(super) async fn run(registry: &Arc<Registry>, log: &Log, writes: &mut mpsc::
                     if (200..500).contains(&status) {
                         Ok(Response { status, body })
                     } else {
-                        Err(format!("broker {leader} returned {body}"))
+                        Err(Unavailable::LeaderFailed { leader, response: body })
                     }
                 })
             }
-            Ok(_) => Err("its leader is changing".to_owned()),
+            Ok(_) => Err(Unavailable::LeaderChanging),
             Err(reason) => Err(reason),
         };
         // Refresh the snapshot, so that this broker's record validation sees the change at once. If
@@ -76,7 +76,7 @@ async fn commit(
         _ => registry.decide(None, &Actor::Client, request).await,
     };
     if !records.is_empty() {
-        log.append(position.ok_or("its topic was deleted")?, records).await?;
+        log.append(position.ok_or(Unavailable::Deleted)?, records).await?;
     }
     Ok(response)
 }

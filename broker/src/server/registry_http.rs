@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerConfig, ConfigError};
+use error_report::RegistryErrorKind;
 use http_body_util::BodyExt;
 use http1::server::{IdleTimer, Options};
 use hyper::body::{Body, Incoming};
@@ -255,7 +256,10 @@ impl Connection {
             && !media_type.ends_with("json")
             && media_type != "application/octet-stream"
         {
-            return Err(ApiError::new(415, "The Content-Type must be application/json"));
+            return Err(ApiError::new(
+                RegistryErrorKind::UnsupportedMediaType,
+                "The Content-Type must be application/json",
+            ));
         }
         let mut body = Vec::new();
         loop {
@@ -265,10 +269,14 @@ impl Connection {
                 return Err(ApiError::too_large());
             }
             if bodies.free() == 0 {
-                return Err(ApiError::new(503, "Too many large requests are in progress"));
+                return Err(ApiError::new(
+                    RegistryErrorKind::Overloaded,
+                    "Too many large requests are in progress",
+                ));
             }
             let Some(frame) = incoming.frame().await else { break };
-            let frame = frame.map_err(|error| ApiError::new(400, error.to_string()))?;
+            let frame =
+                frame.map_err(|error| ApiError::new(RegistryErrorKind::BadRequest, error))?;
             body.extend_from_slice(&frame.into_data().unwrap_or_default());
             reservation.resize(body.len());
         }
@@ -285,8 +293,9 @@ impl Connection {
         if !session.listener.settings.protocol.sasl {
             return Ok(());
         }
-        let header =
-            header.ok_or_else(|| ApiError::new(401, "Unauthorized: credentials are required"))?;
+        let header = header.ok_or_else(|| {
+            ApiError::new(RegistryErrorKind::Unauthorized, "Unauthorized: credentials are required")
+        })?;
         if self.authorization.take().as_ref() != Some(header)
             || session.has_expired(node.now().tick)
         {
@@ -299,8 +308,10 @@ impl Connection {
                 )
                 .await;
             result.map_err(|error| match *session.sasl.borrow() {
-                Sasl::Unavailable => ApiError::unavailable(&error.to_string()),
-                _ => ApiError::new(401, format!("Unauthorized: {error}")),
+                Sasl::Unavailable => ApiError::unavailable(error),
+                _ => {
+                    ApiError::new(RegistryErrorKind::Unauthorized, format!("Unauthorized: {error}"))
+                }
             })?;
         }
         self.authorization.replace(Some(header.clone()));

@@ -73,9 +73,8 @@ pub(crate) async fn produce(
 ) -> Result<Response> {
     let (format, body) = (Format::of(&ctx.request.media_type())?, &ctx.request.body[..]);
     if ctx.request.optional("partition").is_some() {
-        return Err(Problem::invalid(
-            "unknown parameter `partition`; hint: post to /topics/NAME/partitions/NUMBER",
-        ));
+        return Err(Problem::invalid("unknown parameter `partition`")
+            .hint("post to /topics/NAME/partitions/NUMBER"));
     }
     let partition = partition
         .map(str::parse)
@@ -216,9 +215,9 @@ fn check_schema_fields(body: &[u8], format: Format) -> Result<()> {
         let is_used = matches!(format, Format::Schema(_)) && FIELDS.contains(&&*name);
         if !is_used && name.to_ascii_lowercase().contains("schema") {
             return Err(Problem::invalid(format_args!(
-                "`{name:.100}` is not a field of this format; hint: avro, protobuf and jsonschema take {}",
-                FIELDS.join(", ")
-            )));
+                "`{name:.100}` is not a field of this format"
+            ))
+            .hint(format_args!("avro, protobuf and jsonschema take {}", FIELDS.join(", "))));
         }
     }
     Ok(())

@@ -88,9 +88,8 @@ pub(crate) async fn set_password(ctx: &Context) -> Result<Outcome> {
         let consequence = html! { p { strong.name { (visible(user)) } " exists. The old password stops working, and the user's connections are closed." } };
         return Ok(ask(ctx, "Replace the password?", &consequence, "Replace the password", &[]));
     } else if ctx.session.user.as_deref() == Some(user) {
-        return Err(Problem::invalid(
-            "this would end your own login halfway; hint: use `klamm user set-password`",
-        ));
+        return Err(Problem::invalid("this would end your own login halfway")
+            .hint("use `klamm user set-password`"));
     }
     for hash in HASHES {
         let salt = scram::nonce(&*ctx.console.world.rng);
@@ -115,9 +114,8 @@ pub(crate) async fn delete_user(ctx: &Context) -> Result<Outcome> {
         let consequence = html! { p { "This destroys the password of " strong.name { (visible(user)) } ", and closes the user's connections. ACLs and quotas stay." } };
         return Ok(ask(ctx, "Delete the user?", &consequence, "Delete the user", &[]));
     } else if ctx.session.user.as_deref() == Some(user) {
-        return Err(Problem::invalid(
-            "this would end your own login halfway; hint: use `klamm user delete`",
-        ));
+        return Err(Problem::invalid("this would end your own login halfway")
+            .hint("use `klamm user delete`"));
     }
     for hash in HASHES {
         ctx.admin().delete_credential(user, hash).await?;

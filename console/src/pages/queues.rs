@@ -231,11 +231,11 @@ fn failure(options: &Options, summary: &Summary) -> Problem {
         )
     });
     let message = format!(
-        "sent {} to {}, and left {} pending ({}); hint: fix the cause and redrive again, or use `klamm redrive --to`",
+        "sent {} to {}, and left {} pending ({})",
         pluralize(summary.sent, "record"),
         options.topic,
         pluralize(summary.failed, "dead letter"),
         named.collect::<Vec<_>>().join("; ")
     );
-    records::Error::Invalid(message).into()
+    Problem::invalid(message).hint("fix the cause and redrive again, or use `klamm redrive --to`")
 }

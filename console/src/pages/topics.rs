@@ -331,9 +331,8 @@ pub(crate) async fn delete(ctx: &Context) -> Result<Outcome> {
     let (name, admin) = (ctx.request.required("name")?, ctx.admin());
     let topic = find_topic(admin, name).await?;
     if topic.is_internal {
-        return Err(Problem::invalid(
-            "the cluster needs this topic; hint: `klamm topic delete` can delete it",
-        ));
+        return Err(Problem::invalid("the cluster needs this topic")
+            .hint("`klamm topic delete` can delete it"));
     }
     declared::check(ctx, ObjectKind::Topic, name, Change::Delete).await?;
     // The id makes sure that the topic that was asked about is the one that is deleted.

@@ -259,8 +259,9 @@ pub(super) fn pin<'a>(
     match ctx.request.optional(PINNED) {
         Some(seen) if seen != state => Err(Problem::new(
             hyper::StatusCode::CONFLICT,
-            format_args!("{what} has changed in the meantime; hint: reload the page"),
-        )),
+            format_args!("{what} has changed in the meantime"),
+        )
+        .hint("reload the page")),
         _ => Ok((PINNED, state)),
     }
 }

@@ -92,10 +92,9 @@ impl Reader {
                 it.as_ref().is_ok_and(|it| it.values().all(|it| from > it.high_watermark))
             })
         {
-            let cause = format_args!(
-                "from: no partition has reached offset {from}; hint: a time in milliseconds starts with `@`"
-            );
-            return Err(Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, cause));
+            let cause = format_args!("from: no partition has reached offset {from}");
+            return Err(Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, cause)
+                .hint("a time in milliseconds starts with `@`"));
         }
         self.obstacles.clear();
         let mut loss = None;
@@ -139,11 +138,9 @@ impl Reader {
             }
         }
         if let Some(loss) = loss {
-            let cause = format_args!(
-                "{loss}; hint: to accept that, continue with or commit the cursor `{}`",
-                self.cursor()
-            );
-            return Err(Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, cause));
+            let hint =
+                format!("to accept that, continue with or commit the cursor `{}`", self.cursor());
+            return Err(Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, loss).hint(hint));
         }
         match self.obstacles.values().next() {
             Some(gap) if self.unread.keys().all(|index| self.is_unavailable(*index)) => {

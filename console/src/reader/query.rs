@@ -102,7 +102,7 @@ impl Query {
     }
 }
 
-fn parse_position(text: &str) -> std::result::Result<Start, String> {
+fn parse_position(text: &str) -> std::result::Result<Start, records::Problem> {
     let time = position::parse_date_time(text.trim_start_matches('@'));
     time.map_or_else(|| position::parse(text), |ms| Ok(Start::Time(ms.max(0))))
 }

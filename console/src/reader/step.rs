@@ -298,9 +298,10 @@ impl Stepper<'_> {
         let _alone = self.memory.large_batch.lock().await;
         let records = match batch.header.record_count as usize > LARGE_BATCH_BYTES / RECORD_OVERHEAD
         {
-            true => Err(Problem::invalid(format_args!(
-                "{partition} has a batch with too many records; hint: use `klamm consume`"
-            ))),
+            true => {
+                Err(Problem::invalid(format_args!("{partition} has a batch with too many records"))
+                    .hint("use `klamm consume`"))
+            }
             false => batch.records(partition, LARGE_BATCH_BYTES).map_err(Problem::from),
         };
         match records {

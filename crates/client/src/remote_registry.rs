@@ -119,7 +119,10 @@ impl RemoteRegistry {
     /// If an attempt gets no response within 30 seconds, or the last one has another status, which is then the kind.
     pub async fn get(&self, target: &str) -> Result<Value, ErrorReport<Option<u16>>> {
         let failed = |cause: &dyn std::fmt::Display| {
-            ErrorReport::new(None, format!("cannot read {target} from {}: {cause}", self.authority))
+            ErrorReport::parse_as(
+                None,
+                format!("cannot read {target} from {}: {cause}", self.authority),
+            )
         };
         let clock = &self.world.clock;
         let mut attempt = 0;

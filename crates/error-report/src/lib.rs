@@ -3,7 +3,11 @@
 //! A Kafka response, a condition and a log line each have one string for an error, which is written as
 //! `MESSAGE; hint: HINT`. Only this crate takes that string apart. Code decides by the kind, because wording may change.
 
+mod registry;
+
 use std::fmt::{self, Display};
+
+pub use registry::RegistryErrorKind;
 
 const HINT_SEPARATOR: &str = "; hint: ";
 
@@ -21,13 +25,18 @@ pub struct ErrorReport<K = ()> {
 impl ErrorReport {
     /// Reads an error's text, where the kind is kept elsewhere.
     pub fn parse(text: impl Display) -> Self {
-        Self::new((), text)
+        Self::parse_as((), text)
     }
 }
 
 impl<K> ErrorReport<K> {
+    /// Creates an error without a hint. The message is not searched for one.
+    pub fn new(kind: K, message: impl Display) -> Self {
+        Self { kind, message: message.to_string(), hint: None }
+    }
+
     /// Reads an error's text. If several layers have each added a hint, they become one.
-    pub fn new(kind: K, text: impl Display) -> Self {
+    pub fn parse_as(kind: K, text: impl Display) -> Self {
         let text = text.to_string();
         match text.split_once(HINT_SEPARATOR) {
             Some((message, hints)) => Self {
@@ -37,6 +46,11 @@ impl<K> ErrorReport<K> {
             },
             None => Self { kind, message: text, hint: None },
         }
+    }
+
+    /// Replaces the kind, where one layer's error becomes another's.
+    pub fn with_kind<L>(self, kind: L) -> ErrorReport<L> {
+        ErrorReport { kind, message: self.message, hint: self.hint }
     }
 
     /// Replaces the hint.

@@ -2,20 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::admin::schemas::RegistryErrorKind::{SchemaNotFound, SubjectNotFound};
 use client::admin::schemas::escape;
 use client::{Admin, ConsumedRecord, ProducerRecord};
 use schemas::Schema;
 use schemas::framing::{self, KEY_HEADER, Payload, SchemaId, VALUE_HEADER};
 use serde_json::Value;
 
-use crate::{Error, dead_letter};
+use crate::{Error, ProblemKind, dead_letter};
 
 /// The cache is emptied at this many schemas.
 const MAX_CACHED_SCHEMAS: usize = 1000;
 const MAX_CACHED_TOPICS: usize = 1000;
-/// Error codes of the registry.
-const NO_SUBJECT: i64 = 40401;
-const NO_SCHEMA: i64 = 40403;
 
 /// The part of a record that a schema describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +141,7 @@ impl Encoder {
             } else {
                 let response = match admin.current_schema(subject).await {
                     Err(error)
-                        if error.code() == Some(NO_SUBJECT)
+                        if error.kind() == Some(SubjectNotFound)
                             && *choice == Some(SchemaChoice::TopicIfAny) =>
                     {
                         continue;
@@ -154,10 +152,11 @@ impl Encoder {
                 (response, id)
             };
             if !response["ruleSet"].is_null() {
-                return Err(Error::Invalid(format!(
-                    "subject {subject} has rules, which only serializers execute; hint: produce with one of \
-                     Confluent's serializers"
-                )));
+                return Err(Error::with_hint(
+                    ProblemKind::Refused,
+                    format!("subject {subject} has rules, which only serializers execute"),
+                    "produce with one of Confluent's serializers",
+                ));
             }
             encoder.schemas[index] = Some((id, load(admin, &response).await?));
             encoder.are_plain[index] = setting.is_plain;
@@ -193,11 +192,14 @@ impl Encoder {
         for (part, data, message) in parts {
             if let (Some((id, schema)), Some(data)) = (&self.schemas[part as usize], data) {
                 let encoded = schema.encode(*id, message, data).map_err(|error| {
-                    Error::Invalid(format!(
-                        "cannot encode the {} of record {}: {error}",
-                        part.name(),
-                        self.records
-                    ))
+                    Error::new(
+                        ProblemKind::Invalid,
+                        format!(
+                            "cannot encode the {} of record {}: {error}",
+                            part.name(),
+                            self.records
+                        ),
+                    )
                 })?;
                 if !self.are_plain[part as usize] {
                     *data = encoded.into();
@@ -211,14 +213,15 @@ impl Encoder {
 }
 
 fn id_in(response: &Value) -> Result<i32, Error> {
-    serde_json::from_value(response["id"].clone()).map_err(Error::invalid)
+    serde_json::from_value(response["id"].clone())
+        .map_err(|error| Error::new(ProblemKind::Unreadable, error))
 }
 
 /// Looks first, which needs no right to register.
 async fn find_or_register(admin: &Admin, subject: &str, schema: &Value) -> Result<i32, Error> {
     let response =
         match admin.registry("POST", &format!("/subjects/{}", escape(subject)), schema).await {
-            Err(error) if matches!(error.code(), Some(NO_SUBJECT | NO_SCHEMA)) => {
+            Err(error) if matches!(error.kind(), Some(SubjectNotFound | SchemaNotFound)) => {
                 admin.registry("POST", &versions_path(subject), schema).await
             }
             response => response,
@@ -309,7 +312,7 @@ impl Decoder {
                 .await
             {
                 Ok(other) if other["schema"] != found["schema"] => return Ok(true),
-                Err(error) if error.code().is_none() => return Err(error.into()),
+                Err(error) if error.kind().is_none() => return Err(error.into()),
                 Ok(_) | Err(_) => {}
             }
         }
@@ -330,7 +333,7 @@ impl Decoder {
             .registry("GET", &schema_path(subject, *id), &Value::Null)
             .await
         {
-            Err(error) if error.code() == Some(NO_SCHEMA) => {
+            Err(error) if error.kind() == Some(SchemaNotFound) => {
                 Err(format!("schema {id} is not registered in the context of {setting}"))
             }
             Ok(found) if is_guessed && self.is_ambiguous(*id, &found).await? => Err(format!(
@@ -404,8 +407,10 @@ async fn load(admin: &Admin, response: &Value) -> Result<Schema, Error> {
     resolve(admin, response, &mut BTreeSet::new(), &mut referenced).await?;
     let dependencies: Vec<_> =
         referenced.iter().map(|(name, it)| (name.as_str(), text(&it["schema"]))).collect();
-    let format = serde_json::from_value(response["schemaType"].clone()).map_err(Error::invalid)?;
-    Schema::parse(format, text(&response["schema"]), &dependencies).map_err(Error::invalid)
+    let format = serde_json::from_value(response["schemaType"].clone())
+        .map_err(|error| Error::new(ProblemKind::Unreadable, error))?;
+    Schema::parse(format, text(&response["schema"]), &dependencies)
+        .map_err(|error| Error::new(ProblemKind::Unreadable, error))
 }
 
 async fn resolve(

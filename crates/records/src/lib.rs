@@ -8,9 +8,12 @@ pub mod position;
 pub mod redrive;
 pub mod shown;
 
-use client::admin::schemas::RegistryError;
+use std::fmt::Display;
 
-/// The reason why an operation failed. A message may end in `; hint: …`.
+use client::admin::schemas::RegistryError;
+use error_report::ErrorReport;
+
+/// The reason why an operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request to the brokers failed.
@@ -19,18 +22,40 @@ pub enum Error {
     /// A request to the schema registry failed.
     #[error(transparent)]
     Registry(#[from] RegistryError),
+    /// This crate found the problem.
+    #[error(transparent)]
+    Found(#[from] Problem),
+}
+
+/// A problem that this crate has found.
+pub type Problem = ErrorReport<ProblemKind>;
+
+/// What is wrong with an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProblemKind {
     /// A topic, partition or record does not exist.
-    #[error("{0}")]
-    NotFound(String),
+    NotFound,
     /// The input cannot be used.
-    #[error("{0}")]
-    Invalid(String),
+    Invalid,
+    /// The input is valid, but the operation could do harm in the cluster's current state.
+    Refused,
+    /// Something that the cluster stores cannot be read now, or is malformed.
+    Unreadable,
 }
 
 impl Error {
-    fn invalid(cause: impl std::fmt::Display) -> Self {
-        Self::Invalid(cause.to_string())
+    fn new(kind: ProblemKind, cause: impl Display) -> Self {
+        Problem::new(kind, cause).into()
     }
+
+    fn with_hint(kind: ProblemKind, cause: impl Display, hint: impl Into<String>) -> Self {
+        Problem::new(kind, cause).with_hint(hint).into()
+    }
+}
+
+/// Returns the problem of an input that cannot be parsed.
+fn invalid(cause: impl Display) -> Problem {
+    Problem::new(ProblemKind::Invalid, cause)
 }
 
 /// Reads what Kafka's serializers for `Integer` and `Long` write, unless it could be text.

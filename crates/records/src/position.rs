@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::admin::OffsetSpec;
 use client::{Admin, Isolation, TopicMetadata, TopicPartition};
 
-use crate::Error;
+use crate::{Error, Problem, ProblemKind, invalid};
 
 /// The position at which to start in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,14 +25,14 @@ pub enum Start {
 }
 
 /// Parses a [`Start`], accepting the syntax of kcat and rpk.
-pub fn parse(text: &str) -> Result<Start, String> {
+pub fn parse(text: &str) -> Result<Start, Problem> {
     match text {
         "beginning" | "start" | "earliest" | "oldest" => return Ok(Start::Beginning),
         "end" | "latest" | "newest" => return Ok(Start::End),
         _ => {}
     }
     if let Some(age) = text.strip_prefix("@-").filter(|it| it.ends_with(char::is_alphabetic)) {
-        let age = crds::Span(age.to_owned()).duration().map_err(|error| error.to_string())?;
+        let age = crds::Span(age.to_owned()).duration().map_err(invalid)?;
         return Ok(Start::Ago(age.as_millis().try_into().unwrap_or(i64::MAX)));
     }
     if let Some(time) = text.strip_prefix('@') {
@@ -41,9 +41,8 @@ pub fn parse(text: &str) -> Result<Start, String> {
         return parse_time(&format!("{time}{midnight}")).map(Start::Time);
     }
     if text.contains('+') {
-        return Err("an offset has no sign; hint: `klamm group reset --shift-by` moves a group \
-                    relative to its committed offsets"
-            .to_owned());
+        let hint = "`klamm group reset --shift-by` moves a group relative to its committed offsets";
+        return Err(invalid("an offset has no sign").with_hint(hint));
     }
     let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);
     let start = match text.strip_prefix('-') {
@@ -51,9 +50,10 @@ pub fn parse(text: &str) -> Result<Start, String> {
         None => number(text).map(Start::Offset),
     };
     start.ok_or_else(|| {
-        "expected beginning, end, an offset, -N (the last N of each partition), \
-         @2026-11-21, @2026-11-21T09:00:00Z, @-1h or @milliseconds"
-            .to_owned()
+        invalid(
+            "expected beginning, end, an offset, -N (the last N of each partition), \
+         @2026-11-21, @2026-11-21T09:00:00Z, @-1h or @milliseconds",
+        )
     })
 }
 
@@ -67,15 +67,15 @@ pub fn parse_date_time(text: &str) -> Option<i64> {
 }
 
 /// Parses a time given in milliseconds since the Unix epoch or in RFC 3339 format.
-pub fn parse_time(text: &str) -> Result<i64, String> {
+pub fn parse_time(text: &str) -> Result<i64, Problem> {
     if let Ok(ms) = text.parse::<i64>() {
-        return if ms >= 0 { Ok(ms) } else { Err("the time must not be negative".to_owned()) };
+        return if ms >= 0 { Ok(ms) } else { Err(invalid("the time must not be negative")) };
     }
     text.parse::<jiff::Timestamp>().map(jiff::Timestamp::as_millisecond).map_err(|_| {
-        format!(
+        invalid(format!(
             "invalid time {text:?}: expected a time such as 2026-11-21T09:00:00Z, or milliseconds \
              since 1970"
-        )
+        ))
     })
 }
 
@@ -87,12 +87,15 @@ pub async fn find_topic(admin: &Admin, name: &str) -> Result<TopicMetadata, Erro
     // This lookup fails if the topic was refused for another reason, such as a missing ACL.
     let cluster = admin.cluster();
     cluster.invalidate_cache();
-    cluster.retry(async || cluster.topics([name].into()).await).await?.remove(name).ok_or_else(|| {
-        Error::NotFound(format!(
-            "topic {name} does not exist; hint: list topics with `klamm topic list`, or create one with \
-             `klamm topic create`"
-        ))
-    })
+    cluster.retry(async || cluster.topics([name].into()).await).await?.remove(name).ok_or_else(
+        || {
+            Error::with_hint(
+                ProblemKind::NotFound,
+                format!("topic {name} does not exist"),
+                "list topics with `klamm topic list`, or create one with `klamm topic create`",
+            )
+        },
+    )
 }
 
 /// Returns the partitions of `topic`, limited to `only` unless that is empty.
@@ -104,9 +107,11 @@ pub async fn partitions(
     let metadata = find_topic(admin, topic).await?;
     if let Some(missing) = only.iter().find(|index| !metadata.partitions.contains_key(*index)) {
         let last = metadata.partitions.len().saturating_sub(1);
-        return Err(Error::NotFound(format!(
-            "topic {topic} has no partition {missing}; hint: its partitions are 0 to {last}"
-        )));
+        return Err(Error::with_hint(
+            ProblemKind::NotFound,
+            format!("topic {topic} has no partition {missing}"),
+            format!("its partitions are 0 to {last}"),
+        ));
     }
     let indexes =
         metadata.partitions.keys().filter(|index| only.is_empty() || only.contains(index));

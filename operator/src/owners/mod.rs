@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use client::Admin;
 use client::admin::protection::{Claim, Object, ObjectKind, Owner, Ownership};
+use client::admin::schemas::RegistryErrorKind;
 use client::admin::schemas::escape;
 use crds::{Key, Resource};
 use imbl::ordmap::DiffItem;
@@ -183,11 +184,10 @@ async fn forget_deleted_objects(
 
 /// Whether a subject has a version, even a soft-deleted one.
 async fn has_subject(admin: &Admin, subject: &str) -> Result<bool, AdminError> {
-    const SUBJECT_NOT_FOUND: i64 = 40401;
     let target = format!("/subjects/{}/versions?deleted=true", escape(subject));
     match admin.registry("GET", &target, &serde_json::Value::Null).await {
         Ok(_) => Ok(true),
-        Err(error) if error.code() == Some(SUBJECT_NOT_FOUND) => Ok(false),
+        Err(error) if error.kind() == Some(RegistryErrorKind::SubjectNotFound) => Ok(false),
         Err(error) => Err(AdminError::Unreachable(error.to_string())),
     }
 }

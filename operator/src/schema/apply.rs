@@ -1,7 +1,7 @@
 //! Changes a Schema's subject in the registry. Repeating a step writes nothing.
 
 use client::Admin;
-use client::admin::schemas::{RegistryError, escape};
+use client::admin::schemas::{RegistryError, RegistryErrorKind as Kind, escape};
 use crds::registry::{SchemaReason, SchemaReference};
 use crds::{Schema, SchemaStatus};
 use serde_json::{Value, json};
@@ -55,7 +55,9 @@ pub(crate) async fn register(
     let declared = json!({"version": status.version});
     match admin.registry("PUT", &format!("/subjects/{subject}/declared"), &declared).await {
         // Older brokers lack the route, and a read-only copy takes no records to validate.
-        Err(error) if !matches!(error.code(), Some(404 | 42205)) => Err(to_problem(&error)),
+        Err(error) if !matches!(error.kind(), Some(Kind::NoSuchRoute | Kind::NotPermitted)) => {
+            Err(to_problem(&error))
+        }
         _ => Ok(()),
     }
 }
@@ -69,7 +71,9 @@ pub(crate) async fn compatibility(
     let target = format!("/config/{}", escape(&schema.subject()));
     let (config, is_override) = match admin.registry("GET", &target, &Value::Null).await {
         Ok(config) if config["compatibilityLevel"].is_string() => (Ok(config), true),
-        Err(error) if !matches!(error.code(), Some(40401 | 40408)) => (Err(error), false),
+        Err(error) if !matches!(error.kind(), Some(Kind::SubjectNotFound | Kind::ConfigNotSet)) => {
+            (Err(error), false)
+        }
         Ok(_) | Err(_) => (admin.registry("GET", "/config", &Value::Null).await, false),
     };
     let config = config.map_err(|error| to_problem(&error))?;
@@ -80,9 +84,9 @@ pub(crate) async fn compatibility(
 pub(crate) async fn soft_delete(admin: &Admin, schema: &Schema) -> Result<bool, Problem> {
     let target = format!("/subjects/{}", escape(&schema.subject()));
     let Err(error) = admin.registry("DELETE", &target, &Value::Null).await else { return Ok(true) };
-    match (error.code(), to_problem(&error)) {
-        (Some(40401 | 40404), _) => Ok(true),
-        (Some(42206), _) => Ok(false),
+    match (error.kind(), to_problem(&error)) {
+        (Some(Kind::SubjectNotFound | Kind::SubjectSoftDeleted), _) => Ok(true),
+        (Some(Kind::Referenced), _) => Ok(false),
         (_, (SchemaReason::Refused, message)) => Err((
             SchemaReason::Refused,
             format!(
@@ -94,17 +98,19 @@ pub(crate) async fn soft_delete(admin: &Admin, schema: &Schema) -> Result<bool, 
 }
 
 fn to_problem(error: &RegistryError) -> Problem {
-    let reason = match error.code() {
-        Some(409) => SchemaReason::Incompatible,
-        Some(40401 | 40402) => SchemaReason::ReferenceNotFound,
-        Some(413 | 42201 | 42208) => SchemaReason::InvalidSchema,
-        Some(501) => {
+    let reason = match error.kind() {
+        Some(Kind::Incompatible) => SchemaReason::Incompatible,
+        Some(Kind::SubjectNotFound | Kind::VersionNotFound) => SchemaReason::ReferenceNotFound,
+        Some(Kind::TooLarge | Kind::InvalidSchema | Kind::InvalidSubject) => {
+            SchemaReason::InvalidSchema
+        }
+        Some(Kind::Disabled) => {
             return (
                 SchemaReason::ClusterNotReady,
                 "the brokers have not started the registry yet".to_owned(),
             );
         }
-        None | Some(50001) => SchemaReason::ClusterNotReady,
+        None | Some(Kind::Unavailable) => SchemaReason::ClusterNotReady,
         Some(_) => SchemaReason::Refused,
     };
     (reason, error.to_string())

@@ -3,6 +3,9 @@
 
 use super::{Source, Violation};
 
+/// The code whose errors have a field for the hint.
+const HINT_FIELD_DIRS: [&str; 2] = ["console/src/", "crates/records/src/"];
+
 pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     let mut violations = Vec::new();
     // Split up, so that this file does not match itself.
@@ -25,6 +28,12 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
             {
                 violations
                     .push(Violation::new(location(), "use ErrorReport to read or change a hint"));
+            }
+            if line.contains(hint_separator.trim_matches('"'))
+                && HINT_FIELD_DIRS.iter().any(|dir| source.path.starts_with(dir))
+                && !line.contains("assert")
+            {
+                violations.push(Violation::new(location(), "put the hint in the error's field"));
             }
             let has_runner = ["test", "timings"]
                 .iter()

@@ -22,7 +22,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("auth", &["http1", "world", "patterns"]),
     ("client", &["error-report", "http1", "auth", "wire", "world"]),
     ("diagnostics", &["error-report", "client", "crds", "wire", "world"]),
-    ("records", &["client", "crds", "patterns", "schemas", "wire"]),
+    ("records", &["error-report", "client", "crds", "patterns", "schemas", "wire"]),
     ("bucket", &["config", "world"]),
     (
         "broker",

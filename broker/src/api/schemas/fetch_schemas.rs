@@ -4,7 +4,7 @@
 use wire::{ErrorCode, FetchSchemasRequest, FetchSchemasResponse};
 
 use super::super::context::RequestContext;
-use crate::registry::Position;
+use crate::registry::{Position, Unavailable};
 
 pub(crate) async fn handle(
     ctx: RequestContext,
@@ -14,7 +14,7 @@ pub(crate) async fn handle(
         Position { topic: request.topic_id, epoch: request.leader_epoch, offset: request.offset };
     let read = match ctx.node().lifecycle.is_serving() {
         true => ctx.shard().registry_log().read(from).await,
-        false => Err("the broker is starting".to_owned()),
+        false => Err(Unavailable::Starting),
     };
     match read {
         Ok((batches, end_offset)) => {
@@ -22,7 +22,7 @@ pub(crate) async fn handle(
         }
         Err(reason) => FetchSchemasResponse {
             error_code: ErrorCode::LeaderNotAvailable.number(),
-            error_message: reason.into(),
+            error_message: reason.to_string().into(),
             ..Default::default()
         },
     }

@@ -1,6 +1,7 @@
 //! Handles SchemaRegistry (API key 10015): a REST request over a Kafka connection, from the CLI,
 //! the operator or another broker.
 
+use error_report::RegistryErrorKind;
 use schemas::registry::{ApiError, Request, Response};
 use wire::{ErrorCode, SchemaRegistryRequest, SchemaRegistryResponse};
 
@@ -22,7 +23,7 @@ pub(crate) async fn handle(
     let request =
         || Request { method: method.to_string(), target: target.to_string(), body: body.to_vec() };
     let Response { status, body } = match ctx.shard().registry.as_ref() {
-        None => ApiError::new(501, DISABLED).into(),
+        None => ApiError::new(RegistryErrorKind::Disabled, DISABLED).into(),
         Some(_) if body.len() + target.len() > Request::BODY_BYTES_MAX => {
             ApiError::too_large().into()
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::admin::schemas::RegistryErrorKind;
 use client::remote_registry::RemoteRegistry;
 use client::{Admin, Cluster, ClusterOptions};
 use engine::mirror::{Area, Pass};
@@ -262,7 +263,6 @@ impl Supervisor {
 
     /// Lets the registry accept new schemas again.
     pub(super) async fn release_registry(&self) {
-        const DISABLED: i64 = 501;
         if !self.current().holds_registry {
             return;
         }
@@ -270,7 +270,9 @@ impl Supervisor {
             end_of_import(&"READWRITE".into(), self.node.world.rng.next_u64("schema-id-jump"));
         let release = async {
             match self.local_registry()?.registry("PUT", "/mode", &mode).await {
-                Err(error) if error.code() != Some(DISABLED) => Err(error.to_string()),
+                Err(error) if error.kind() != Some(RegistryErrorKind::Disabled) => {
+                    Err(error.to_string())
+                }
                 _ => self.set_holds_registry(false).await,
             }
         };

@@ -116,8 +116,8 @@ impl JsonLines {
 fn timestamp(value: &Value) -> Result<i64, String> {
     match (value.as_i64(), value) {
         (Some(milliseconds), _) => Ok(milliseconds),
-        (None, Value::String(text)) => parse_time(text),
-        (None, other) => parse_time(other.to_string().trim_end_matches(".0")),
+        (None, Value::String(text)) => Ok(parse_time(text)?),
+        (None, other) => Ok(parse_time(other.to_string().trim_end_matches(".0"))?),
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
+use client::admin::schemas::RegistryErrorKind;
 use client::admin::schemas::escape;
 use serde_json::{Value, json};
 
@@ -180,7 +181,9 @@ async fn register_at_level(
     admin.registry("POST", &check_path, body).await?;
     let config = format!("/config/{}", escape(&candidate.subject));
     let (rollback_method, previous) = match admin.registry("GET", &config, &Value::Null).await {
-        Err(error) if error.code() == Some(40408) => ("DELETE", Value::Null),
+        Err(error) if error.kind() == Some(RegistryErrorKind::ConfigNotSet) => {
+            ("DELETE", Value::Null)
+        }
         response => ("PUT", json!({"compatibility": response?["compatibilityLevel"]})),
     };
     admin.registry("PUT", &config, &json!({"compatibility": level})).await?;

@@ -79,8 +79,9 @@ impl Export {
             let hint = "choose to have what is left out named in the file (`partial=true`)";
             return Err(Problem::new(
                 StatusCode::CONFLICT,
-                format_args!("the export would be incomplete: {gap}; hint: {hint}"),
-            ));
+                format_args!("the export would be incomplete: {gap}"),
+            )
+            .hint(hint));
         }
         step.gaps.retain(|gap| gap.reason.is_passed() || !self.reader.can_continue());
         let records = step

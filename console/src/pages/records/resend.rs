@@ -152,9 +152,10 @@ async fn check_destination(
     let moved = Decoding::new(ctx.admin(), decoded).decode(moved).await?;
     match Part::ALL.into_iter().find(|part| part.of(&moved.record) != part.of(&found.record)) {
         Some(part) => Err(Problem::invalid(format_args!(
-            "the schema context of {topic} does not have the schema of this {} under its id; hint: copy the JSON, and use Produce there",
+            "the schema context of {topic} does not have the schema of this {} under its id",
             part.name()
-        ))),
+        ))
+        .hint("copy the JSON, and use Produce there")),
         None => Ok(()),
     }
 }
@@ -182,9 +183,10 @@ async fn encode(
     let Some(Ok(id)) = &found.schemas[part as usize] else { return Ok(json) };
     let unsupported = || {
         Problem::invalid(format_args!(
-            "the console cannot encode this {} as its producer did; hint: use `klamm produce --encode`",
+            "the console cannot encode this {} as its producer did",
             part.name()
         ))
+        .hint("use `klamm produce --encode`")
     };
     let id = id.parse().map_err(|_| unsupported())?;
     let choices = Part::ALL.map(|it| (it == part).then_some(SchemaChoice::Id(id)));

@@ -34,19 +34,17 @@ pub(super) async fn read(ctx: &Context) -> Result<(ConsumedRecord, Isolation)> {
         while reader.can_continue() {
             let Some(found) = reader.step(1).await?.records.pop() else { continue };
             if request.number::<i64>("timestamp")?.is_some_and(|it| it != found.record.timestamp) {
-                return Err(Problem::new(
-                    StatusCode::GONE,
-                    "this link is to another record; hint: the topic may have been created again",
-                ));
+                return Err(Problem::new(StatusCode::GONE, "this link is to another record")
+                    .hint("the topic may have been created again"));
             }
             return Ok((found.record, isolation));
         }
         reader.outage().map_or(Ok(()), Err)?;
     }
     Err(Problem::not_found(format_args!(
-        "partition {topic}-{partition} has no record at offset {offset}; hint: it may have been deleted or compacted, or be a \
-         transaction's marker"
-    )))
+        "partition {topic}-{partition} has no record at offset {offset}"
+    ))
+    .hint("it may have been deleted or compacted, or be a transaction's marker"))
 }
 
 pub(crate) async fn single(ctx: &Context) -> Result<Page> {

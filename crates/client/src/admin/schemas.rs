@@ -1,5 +1,7 @@
 //! The schema registry's REST API, sent over a Kafka connection. Only Klamm serves this.
 
+use error_report::ErrorReport;
+pub use error_report::RegistryErrorKind;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use wire::SchemaRegistryRequest;
@@ -13,21 +15,16 @@ pub enum RegistryError {
     #[error(transparent)]
     Client(#[from] crate::Error),
     /// The registry returned an error.
-    #[error("{message}")]
-    Refused {
-        /// The `error_code` of the REST API.
-        code: i64,
-        /// The registry's explanation.
-        message: String,
-    },
+    #[error(transparent)]
+    Refused(ErrorReport<RegistryErrorKind>),
 }
 
 impl RegistryError {
-    /// Returns the `error_code`, if the registry responded.
-    pub fn code(&self) -> Option<i64> {
+    /// Returns the kind of the error, if the registry responded.
+    pub fn kind(&self) -> Option<RegistryErrorKind> {
         match self {
             Self::Client(_) => None,
-            Self::Refused { code, .. } => Some(*code),
+            Self::Refused(report) => Some(report.kind),
         }
     }
 }
@@ -48,7 +45,12 @@ impl Admin {
         let path = format!("/subjects/{}", escape(subject));
         match self.registry("GET", &format!("{path}/declared"), &Value::Null).await {
             // Older brokers lack the route.
-            Err(error) if matches!(error.code(), Some(404 | 40402)) => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    Some(RegistryErrorKind::NoSuchRoute | RegistryErrorKind::VersionNotFound)
+                ) =>
+            {
                 self.registry("GET", &format!("{path}/versions/latest"), &Value::Null).await
             }
             result => result,
@@ -79,11 +81,11 @@ impl Admin {
         if response.status == 200 {
             return Ok(body);
         }
-        let message =
-            body["message"].as_str().unwrap_or("the registry sent a malformed response").to_owned();
-        Err(RegistryError::Refused {
-            code: body["error_code"].as_i64().unwrap_or(response.status.into()),
+        let message = body["message"].as_str().unwrap_or("the registry sent a malformed response");
+        let code = body["error_code"].as_i64().unwrap_or(response.status.into());
+        Err(RegistryError::Refused(ErrorReport::parse_as(
+            RegistryErrorKind::from_code(code),
             message,
-        })
+        )))
     }
 }

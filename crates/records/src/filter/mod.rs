@@ -112,7 +112,7 @@ enum Literal {
 
 impl Filter {
     /// Parses a filter. The error names the position and what was expected.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, crate::Problem> {
         parse::parse(text).map(|it| Self(Arc::new(it)))
     }
 
@@ -287,7 +287,7 @@ mod tests {
             (&"(".repeat(100), "nested"),
             (&"a".repeat(5000), "4096"),
         ] {
-            let error = Filter::parse(filter).unwrap_err();
+            let error = Filter::parse(filter).unwrap_err().to_string();
             assert!(error.contains(cause), "{filter}: {error}");
         }
     }

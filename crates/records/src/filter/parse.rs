@@ -17,6 +17,7 @@ use super::evaluate::DAY_MS;
 use super::{Expression, Field, Literal, Number, Step, Test};
 use crate::codec::Part;
 use crate::position::{parse_date_time, parse_time};
+use crate::{Problem, invalid};
 
 const BYTES_MAX: usize = 4096;
 const DEPTH_MAX: usize = 16;
@@ -34,11 +35,12 @@ const OPERATORS: [(&str, &[Ordering]); 7] = [
     (">", &[Greater]),
 ];
 
+/// The error says what the parser expected.
 type Result<T> = std::result::Result<T, String>;
 
-pub(super) fn parse(text: &str) -> Result<Expression> {
+pub(super) fn parse(text: &str) -> std::result::Result<Expression, Problem> {
     if text.len() > BYTES_MAX {
-        return Err(format!("a filter may have {BYTES_MAX} bytes"));
+        return Err(invalid(format!("a filter may have {BYTES_MAX} bytes")));
     }
     let mut parser = Parser { text, rest: text };
     let error = match parser.any(0) {
@@ -47,7 +49,7 @@ pub(super) fn parse(text: &str) -> Result<Expression> {
         Err(error) => error,
     };
     match (Parser { text, rest: text }).starts_with_condition() || has_condition(text) {
-        true => Err(format!("{error}; hint: to search for this text, put it in quotes")),
+        true => Err(invalid(error).with_hint("to search for this text, put it in quotes")),
         // The console indents JSON that may be stored without spaces.
         false if text.contains("\": ") => {
             Ok(Expression::Any(vec![anywhere(text.trim()), anywhere(&crate::json::compact(text))]))

@@ -10,9 +10,9 @@ use wire::record::{BatchBuilder, Codec};
 
 use super::Options;
 use super::source::lineage;
-use crate::Error;
 use crate::dead_letter::header;
 use crate::position::find_topic;
+use crate::{Error, ProblemKind};
 
 /// Why a record was not sent.
 #[derive(Clone, Debug)]
@@ -45,9 +45,11 @@ impl Destination {
         // Progress that is stored on a standby no longer follows the source's.
         for name in [name, &options.dead_letter_topic] {
             if lineage(admin, name).await?.is_read_only {
-                return Err(Error::Invalid(format!(
-                    "topic {name} is a mirror's read-only copy; hint: redrive in the source cluster"
-                )));
+                return Err(Error::with_hint(
+                    ProblemKind::Refused,
+                    format!("topic {name} is a mirror's read-only copy"),
+                    "redrive in the source cluster",
+                ));
             }
         }
         let mut settings =
@@ -61,11 +63,13 @@ impl Destination {
             ["cleanup.policy", "max.message.bytes"].map(|key| settings.remove(key)?.value);
         let is_compacted = policy.as_ref().is_some_and(|it| it.contains("compact"));
         if is_compacted && !options.allow_compacted {
-            return Err(Error::Invalid(format!(
-                "topic {name} is compacted, so old records would replace newer values and bring back \
-                 deleted keys; hint: send them to another topic with `klamm redrive --to`, or accept \
-                 that with --allow-compacted"
-            )));
+            return Err(Error::with_hint(
+                ProblemKind::Refused,
+                format!(
+                    "topic {name} is compacted, so old records would replace newer values and bring back deleted keys"
+                ),
+                "send them to another topic with `klamm redrive --to`, or accept that with --allow-compacted",
+            ));
         }
         let producer = |codec| {
             let delivery_timeout = admin.cluster().options().retry_for;
@@ -83,9 +87,9 @@ impl Destination {
             partitions: metadata.partitions.len().max(1) as u32,
             may_be_compacted: policy.is_none() && !options.allow_compacted,
             is_compacted,
-            max_bytes: max_bytes
-                .map_or(Ok(usize::MAX), |it| it.parse())
-                .map_err(|_| Error::invalid("max.message.bytes is not a number"))?,
+            max_bytes: max_bytes.map_or(Ok(usize::MAX), |it| it.parse()).map_err(|_| {
+                Error::new(ProblemKind::Unreadable, "max.message.bytes is not a number")
+            })?,
             plain: producer(Codec::None),
             compressing: producer(Codec::Zstd),
             failed: BTreeMap::new(),

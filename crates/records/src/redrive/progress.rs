@@ -20,7 +20,7 @@ use wire::queue::REDRIVE_PREFIX;
 
 use super::ranges::Ranges;
 use super::receipts::{self, RECEIPT_PREFIX, Receipt};
-use crate::Error;
+use crate::{Error, ProblemKind};
 
 /// The destination of letters that were given up. No topic has this name.
 pub(super) const SKIPPED: &str = "!";
@@ -198,7 +198,11 @@ impl Progress {
     /// Keeps other runs from changing the progress.
     pub(super) async fn lock(&self, admin: &Admin) -> Result<GroupLock, Error> {
         GroupLock::acquire(admin.cluster(), &self.group).await?.ok_or_else(|| {
-            Error::invalid("another redrive of these letters is running; hint: wait until it ends")
+            Error::with_hint(
+                ProblemKind::Refused,
+                "another redrive of these letters is running",
+                "wait until it ends",
+            )
         })
     }
 
@@ -209,10 +213,13 @@ impl Progress {
         topic: &str,
     ) -> Result<Self, Error> {
         let unreadable = |name: &str| {
-            Error::Invalid(format!(
-                "the progress in group {name} is missing or malformed; hint: reset group {group} to the \
-                 offset from which letters should be sent, even if they were before"
-            ))
+            Error::with_hint(
+                ProblemKind::Unreadable,
+                format!("the progress in group {name} is missing or malformed"),
+                format!(
+                    "reset group {group} to the offset from which letters should be sent, even if they were before"
+                ),
+            )
         };
         let mut partitions = BTreeMap::new();
         let mut offsets = admin.fetch_offsets(&group).await?;

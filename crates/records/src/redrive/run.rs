@@ -17,10 +17,10 @@ use super::progress::SKIPPED;
 use super::receipts::{Presence, Receipt, Written};
 use super::source::{Origin, Source, consumer_at, is_denied, lineage};
 use super::{Bounds, Letter, LetterState, NAMED_MAX, OnLoss, Options, Progress, Summary, Unsent};
-use crate::Error;
 use crate::codec::{Decoded, Decoder, Part};
 use crate::dead_letter::{has_copy, header, is_added};
 use crate::position::find_topic;
+use crate::{Error, ProblemKind};
 
 /// The most letters between two commits of the progress.
 const STEP_LETTERS: usize = 250;
@@ -37,7 +37,7 @@ pub async fn run(
 ) -> Result<(), Error> {
     let Options { dead_letter_topic, topic, .. } = options;
     if topic == dead_letter_topic || options.destination() == dead_letter_topic {
-        return Err(Error::invalid("the two topics must differ"));
+        return Err(Error::new(ProblemKind::Invalid, "the two topics must differ"));
     }
     let admin = Admin::new(cluster);
     let metadata = find_topic(&admin, dead_letter_topic).await?;
@@ -440,10 +440,13 @@ impl Redrive<'_> {
         } else if !has_content {
             return Ok(Verdict::Missing);
         } else if letter.key.is_some() && self.destination.may_be_compacted {
-            return Err(Error::Invalid(format!(
-                "it has a key and {} may be compacted; get DescribeConfigs on that topic, or use --allow-compacted",
-                options.destination()
-            )));
+            return Err(Error::new(
+                ProblemKind::Refused,
+                format!(
+                    "it has a key and {} may be compacted; get DescribeConfigs on that topic, or use --allow-compacted",
+                    options.destination()
+                ),
+            ));
         }
         self.check_contexts(letter).await?;
         Ok(Verdict::Send(ProducerRecord {
@@ -463,11 +466,14 @@ impl Redrive<'_> {
             if let Some(from) = self.decoder.context(&self.options.topic, part).await
                 && self.decoder.context(destination, part).await.is_some_and(|to| to != from)
             {
-                return Err(Error::Invalid(format!(
-                    "{destination} uses another schema context; give it the klamm.schema.{}.subject of {}",
-                    part.name(),
-                    self.options.topic
-                )));
+                return Err(Error::new(
+                    ProblemKind::Refused,
+                    format!(
+                        "{destination} uses another schema context; give it the klamm.schema.{}.subject of {}",
+                        part.name(),
+                        self.options.topic
+                    ),
+                ));
             }
         }
         Ok(())
@@ -482,10 +488,10 @@ impl Redrive<'_> {
                 (Decoded::Json(_, json), Part::Key) => decoded.key = Some(json.into()),
                 (Decoded::Json(_, json), Part::Value) => decoded.value = Some(json.into()),
                 (Decoded::Failed(error), _) => {
-                    return Err(Error::Invalid(format!(
-                        "cannot decode the {} for the filter: {error}",
-                        part.name()
-                    )));
+                    return Err(Error::new(
+                        ProblemKind::Unreadable,
+                        format!("cannot decode the {} for the filter: {error}", part.name()),
+                    ));
                 }
             }
         }
@@ -568,9 +574,8 @@ impl Redrive<'_> {
 /// Whether other letters can succeed. After a timeout, each would wait as long.
 fn concerns_one_letter(error: &Error) -> bool {
     match error {
-        Error::Invalid(_) => true,
+        Error::Found(problem) => problem.kind != ProblemKind::NotFound,
         Error::Client(error) => !error.is_retriable(),
-        Error::Registry(error) => error.code().is_some(),
-        Error::NotFound(_) => false,
+        Error::Registry(error) => error.kind().is_some(),
     }
 }

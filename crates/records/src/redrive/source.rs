@@ -13,9 +13,9 @@ use wire::queue::Lineage;
 use wire::{ErrorCode, Uuid};
 
 use super::receipts::{Presence, Receipt, Written};
-use crate::Error;
 use crate::dead_letter::{has_copy, header, is_added};
 use crate::position::find_topic;
+use crate::{Error, Problem, ProblemKind};
 
 /// The most records that are remembered as sent. Those with the lowest offsets are forgotten first.
 const SENT_MAX: usize = 1_000_000;
@@ -57,7 +57,9 @@ impl Source {
     pub(super) async fn open(admin: &Admin, name: &str) -> Result<Self, Error> {
         let (metadata, lineage) = match find_topic(admin, name).await {
             // Its copies can still go to another topic.
-            Err(Error::NotFound(_)) => (None, Lineage::default()),
+            Err(Error::Found(Problem { kind: ProblemKind::NotFound, .. })) => {
+                (None, Lineage::default())
+            }
             metadata => (Some(metadata?), lineage(admin, name).await?),
         };
         Ok(Self {
@@ -98,14 +100,17 @@ impl Source {
         for (index, written) in &receipt.last_records {
             let Some(partition) = topic.partitions.get(index) else { return Ok(Presence::Lost) };
             if partition.leader.is_none() {
-                failure = Some(Error::Invalid(format!("partition {index} has no leader")));
+                failure = Some(Error::new(
+                    ProblemKind::Unreadable,
+                    format!("partition {index} has no leader"),
+                ));
                 continue;
             }
             let has_given_up = self.unavailable.len() >= FAILED_READS_MAX;
             let mut failures = self.unavailable.iter();
             if let Some((_, cause)) = failures.find(|(failed, _)| has_given_up || *failed == index)
             {
-                failure = Some(Error::Invalid(cause.clone()));
+                failure = Some(Error::new(ProblemKind::Unreadable, cause));
                 continue;
             }
             match self.compare(*index, *written, receipt.may_be_compacted).await {
@@ -122,7 +127,7 @@ impl Source {
             |index: &i32| receipt.infer(*index, topic.id, &self.lineage) == Presence::Doubtful;
         if self.lineage.lost_from.is_empty() {
             if !uncompared.is_empty() && !is_expired {
-                failure.get_or_insert_with(|| Error::invalid("not all of them can be read, and the topic's past losses are not known without DescribeConfigs on Klamm 0.3.0 or later"));
+                failure.get_or_insert_with(|| Error::new(ProblemKind::Unreadable, "not all of them can be read, and the topic's past losses are not known without DescribeConfigs on Klamm 0.3.0 or later"));
             }
         } else if uncompared.iter().any(is_doubtful) {
             return Ok(Presence::Doubtful);
@@ -162,7 +167,9 @@ impl Source {
         let admin = Admin::new(self.cluster.clone());
         let offsets = admin.offsets_or_end(spec, &partitions, Isolation::Uncommitted).await?;
         let offset = offsets.into_values().next();
-        offset.ok_or_else(|| Error::Invalid(format!("partition {index} has no offsets")))
+        offset.ok_or_else(|| {
+            Error::new(ProblemKind::Unreadable, format!("partition {index} has no offsets"))
+        })
     }
 
     /// Returns `None` if the record is not a dead letter of this topic.
@@ -255,14 +262,19 @@ impl Source {
         if !self.unavailable.contains_key(&partition) {
             let cause = match self.fetch(partition, offset).await {
                 Err(Error::Client(error)) if error.is_retriable() => error.to_string(),
-                Err(Error::NotFound(timeout)) => timeout,
+                Err(Error::Found(timeout)) if timeout.kind == ProblemKind::NotFound => {
+                    timeout.to_string()
+                }
                 result => {
                     return Ok(result?.filter(is_original));
                 }
             };
             self.unavailable.insert(partition, cause);
         }
-        Err(Error::Invalid(format!("cannot read its record: {}", self.unavailable[&partition])))
+        Err(Error::new(
+            ProblemKind::Unreadable,
+            format!("cannot read its record: {}", self.unavailable[&partition]),
+        ))
     }
 
     async fn fetch(
@@ -285,9 +297,10 @@ impl Source {
             && consumer.end_offset(source) != Some(offset)
         {
             if clock.tick() > deadline {
-                return Err(Error::NotFound(format!(
-                    "timed out reading offset {offset} of {source}"
-                )));
+                return Err(Error::new(
+                    ProblemKind::NotFound,
+                    format!("timed out reading offset {offset} of {source}"),
+                ));
             }
             self.originals = match consumer.poll().await {
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => return Ok(None),

@@ -2,13 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use error_report::RegistryErrorKind as Kind;
 use serde_json::{Value, json};
 
-use super::error::{
-    CONFIG_NOT_SET, INVALID_COMPATIBILITY, INVALID_MODE, MODE_NOT_SET, NOT_PERMITTED, REFERENCED,
-    SUBJECT_NOT_FOUND, SUBJECT_NOT_SOFT_DELETED, SUBJECT_SOFT_DELETED, VERSION_NOT_SOFT_DELETED,
-    VERSION_SOFT_DELETED,
-};
 use super::read::parse_version;
 use super::request::Body;
 use super::state::{Key, LastId, Mode, Settings, Version};
@@ -24,7 +20,7 @@ impl Call<'_> {
         self.check_deletion_order(
             &description,
             live.is_empty(),
-            [SUBJECT_SOFT_DELETED, SUBJECT_NOT_SOFT_DELETED],
+            [Kind::SubjectSoftDeleted, Kind::SubjectNotSoftDeleted],
         )?;
         let versions = if live.is_empty() { deleted } else { live };
         self.delete(subject, &versions)?;
@@ -43,7 +39,7 @@ impl Call<'_> {
         self.check_deletion_order(
             &description,
             version.deleted,
-            [VERSION_SOFT_DELETED, VERSION_NOT_SOFT_DELETED],
+            [Kind::VersionSoftDeleted, Kind::VersionNotSoftDeleted],
         )?;
         self.delete(subject, &[(number, version)])?;
         // Another version, or none, would silently decide what the topic accepts.
@@ -52,9 +48,8 @@ impl Call<'_> {
             && self.state.versions_of(subject, false).any(|it| it.0 != number)
             && self.writable_mode(subject)? != Mode::Import
         {
-            return Err(ApiError::not_permitted(format!(
-                "{description} is the declared one; hint: declare another version first"
-            )));
+            return Err(ApiError::not_permitted(format!("{description} is the declared one"))
+                .hint("declare another version first"));
         }
         Ok(number.into())
     }
@@ -64,15 +59,15 @@ impl Call<'_> {
         &self,
         description: &str,
         is_deleted: bool,
-        [already_deleted_code, not_deleted_code]: [u32; 2],
+        [already_deleted, not_deleted]: [Kind; 2],
     ) -> Result<()> {
         match (is_deleted, self.target.flag("permanent")) {
             (true, false) => Err(ApiError::new(
-                already_deleted_code,
+                already_deleted,
                 format!("{description} is already soft-deleted"),
             )),
             (false, true) => Err(ApiError::new(
-                not_deleted_code,
+                not_deleted,
                 format!("{description} must be soft-deleted before it is deleted permanently"),
             )),
             _ => Ok(()),
@@ -94,7 +89,7 @@ impl Call<'_> {
             .find(|it| numbers.contains(&it.0) && is_still_used(it.1, it.2))
         {
             return Err(ApiError::new(
-                REFERENCED,
+                Kind::Referenced,
                 format!("Version {number} of subject '{subject}' is referenced by schema {id}"),
             ));
         }
@@ -122,15 +117,16 @@ impl Call<'_> {
         }
         if method == "PUT" {
             let mut body = Body::parse(self.body)?;
-            let level = body.take_constant("compatibilityLevel", INVALID_COMPATIBILITY)?;
+            let level = body.take_constant("compatibilityLevel", Kind::InvalidCompatibility)?;
             let compatibility =
-                body.take_constant("compatibility", INVALID_COMPATIBILITY)?.or(level);
-            let normalize = body.take("normalize", INVALID_COMPATIBILITY)?;
-            let validate_new_schemas = body.take("validateNewSchemas", INVALID_COMPATIBILITY)?;
+                body.take_constant("compatibility", Kind::InvalidCompatibility)?.or(level);
+            let normalize = body.take("normalize", Kind::InvalidCompatibility)?;
+            let validate_new_schemas =
+                body.take("validateNewSchemas", Kind::InvalidCompatibility)?;
             if validate_new_schemas.is_some() {
                 self.require_level_2("validateNewSchemas")?;
             }
-            body.reject_unsupported(|_| true, NOT_PERMITTED)?;
+            body.reject_unsupported(|_| true, Kind::NotPermitted)?;
             self.store(
                 name,
                 Settings {
@@ -150,7 +146,7 @@ impl Call<'_> {
             ..Settings::default()
         };
         let Settings { compatibility, normalize, validate_new_schemas, .. } =
-            self.get_or_clear(method, name, cleared, (CONFIG_NOT_SET, "compatibility level"))?;
+            self.get_or_clear(method, name, cleared, (Kind::ConfigNotSet, "compatibility level"))?;
         Ok(without_nulls(json!({
             "compatibilityLevel": compatibility.unwrap_or_default(),
             "normalize": normalize,
@@ -172,7 +168,7 @@ impl Call<'_> {
                 method,
                 name,
                 Settings { mode: None, ..current },
-                (MODE_NOT_SET, "mode"),
+                (Kind::ModeNotSet, "mode"),
             )?;
             // A Klamm extension, with which a mirror finds new schemas.
             let last_id = self.target.flag("lastId").then(|| self.last_id());
@@ -181,10 +177,10 @@ impl Call<'_> {
             ));
         }
         let mut body = Body::parse(self.body)?;
-        let mode = body.take_constant("mode", INVALID_MODE)?;
+        let mode = body.take_constant("mode", Kind::InvalidMode)?;
         // A null mode clears the setting. Java's client omits nulls, so an empty body does too.
         if mode.is_none() && !body.is_empty() {
-            return Err(ApiError::new(INVALID_MODE, "The mode is missing"));
+            return Err(ApiError::new(Kind::InvalidMode, "The mode is missing"));
         }
         let covers = |it: &str| name.is_empty() || name == it || name == context_of(it);
         let has_versions =
@@ -195,18 +191,19 @@ impl Call<'_> {
             && has_versions()
         {
             return Err(ApiError::not_permitted(
-                "Cannot import, because there are schemas already; hint: set force=true",
-            ));
+                "Cannot import, because there are schemas already",
+            )
+            .hint("set force=true"));
         }
         self.store(name, Settings { mode, ..current })?;
         // A Klamm extension: new schemas get ids above `reservedMaxId`, whichever ids are imported.
-        let reserved: Option<i32> = body.take("reservedMaxId", INVALID_MODE)?;
+        let reserved: Option<i32> = body.take("reservedMaxId", Kind::InvalidMode)?;
         if reserved.is_some() && (!name.is_empty() || mode != Some(Mode::Import)) {
             let message = "reservedMaxId needs the mode IMPORT for the whole registry";
-            return Err(ApiError::new(INVALID_MODE, message));
+            return Err(ApiError::new(Kind::InvalidMode, message));
         }
         // Another one: `skipIds` are left unused at the end of an import. A repeated request skips none.
-        let skipped: Option<i32> = body.take("skipIds", INVALID_MODE)?;
+        let skipped: Option<i32> = body.take("skipIds", Kind::InvalidMode)?;
         let ends_import =
             name.is_empty() && current.mode == Some(Mode::Import) && mode != current.mode;
         let last_id = self.last_id();
@@ -244,15 +241,15 @@ impl Call<'_> {
         method: &str,
         subject: &str,
         cleared: Settings,
-        (code, setting): (u32, &str),
+        (kind, setting): (Kind, &str),
     ) -> Result<Settings> {
         if !is_context(subject)
             && cleared == self.state.own_settings(subject)
             && !self.target.flag("defaultToGlobal")
         {
-            let code = if method == "GET" { code } else { SUBJECT_NOT_FOUND };
+            let kind = if method == "GET" { kind } else { Kind::SubjectNotFound };
             return Err(ApiError::new(
-                code,
+                kind,
                 format!("Subject '{subject}' has no {setting} of its own"),
             ));
         }

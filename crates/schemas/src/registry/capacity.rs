@@ -23,9 +23,8 @@ impl Call<'_> {
         } else {
             return Ok(());
         };
-        Err(ApiError::not_permitted(format!(
-            "{problem}; hint: delete schemas permanently, or raise klamm.schema.registry.max.bytes"
-        )))
+        Err(ApiError::not_permitted(problem)
+            .hint("delete schemas permanently, or raise klamm.schema.registry.max.bytes"))
     }
 
     fn bytes_of_topic(&self, subject: &str) -> usize {

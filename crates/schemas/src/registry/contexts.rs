@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use error_report::RegistryErrorKind as Kind;
 use serde_json::Value;
 
-use super::error::CONTEXT_NOT_EMPTY;
 use super::state::Settings;
 use super::subject::{check_name, context_name, context_of, is_context, parse_context};
 use super::{Action, ApiError, Call, Result};
@@ -33,12 +33,10 @@ impl Call<'_> {
         self.writable_mode(&context)?;
         if self.state.versions.keys().any(|(subject, _)| context_of(subject) == context) {
             return Err(ApiError::new(
-                CONTEXT_NOT_EMPTY,
-                format!(
-                    "Context '{}' is not empty; hint: delete its subjects permanently",
-                    context_name(&context)
-                ),
-            ));
+                Kind::ContextNotEmpty,
+                format!("Context '{}' is not empty", context_name(&context)),
+            )
+            .hint("delete its subjects permanently"));
         }
         let mut configured =
             self.state.names_with_settings().filter(|it| context_of(it) == context);

@@ -1,10 +1,10 @@
 //! The `metadata` and `ruleSet` of a schema. The registry stores and returns them, and clients
 //! execute the rules.
 
+use error_report::RegistryErrorKind as Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::error::INVALID_SCHEMA;
 use super::request::Body;
 use super::{ApiError, Result};
 use crate::limits::SCHEMA_BYTES_MAX;
@@ -55,12 +55,15 @@ pub(super) struct RequestedContract {
 impl RequestedContract {
     pub(super) fn take(body: &mut Body) -> Result<Self> {
         let mut part = |name| -> Result<_> {
-            let members: Option<Map<String, Value>> = body.take(name, INVALID_SCHEMA)?;
+            let members: Option<Map<String, Value>> = body.take(name, Kind::InvalidSchema)?;
             Ok(members.map(|it| prune(it.into())))
         };
         let requested = Self { metadata: part("metadata")?, rule_set: part("ruleSet")? };
         if requested.merge_with(None).bytes() > SCHEMA_BYTES_MAX {
-            return Err(ApiError::new(INVALID_SCHEMA, "The metadata and ruleSet are too large"));
+            return Err(ApiError::new(
+                Kind::InvalidSchema,
+                "The metadata and ruleSet are too large",
+            ));
         }
         Ok(requested)
     }

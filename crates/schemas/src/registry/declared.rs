@@ -1,9 +1,9 @@
 //! A subject's declared version, and the rule that a topic's producers cannot change what their
 //! records are validated against (ADR 0024).
 
+use error_report::RegistryErrorKind as Kind;
 use serde_json::json;
 
-use super::error::{FORBIDDEN, INVALID_VERSION, VERSION_NOT_FOUND};
 use super::request::Body;
 use super::state::{Settings, Version};
 use super::{Action, ApiError, Call, Level, Result, Rule, State};
@@ -44,7 +44,10 @@ impl Call<'_> {
         let declared = self.state.own_settings(subject).declared_version;
         let version = declared.and(self.state.versions_from_declared(subject).next());
         let version = version.ok_or_else(|| {
-            ApiError::new(VERSION_NOT_FOUND, format!("Subject '{subject}' has no declared version"))
+            ApiError::new(
+                Kind::VersionNotFound,
+                format!("Subject '{subject}' has no declared version"),
+            )
         })?;
         self.describe_version(subject, version)
     }
@@ -54,9 +57,10 @@ impl Call<'_> {
         self.authorize(Action::Configure, Some(subject))?;
         let mut declared_version = None;
         if method == "PUT" {
-            let number: Option<i32> = Body::parse(self.body)?.take("version", INVALID_VERSION)?;
-            let number =
-                number.ok_or_else(|| ApiError::new(INVALID_VERSION, "The version is missing"))?;
+            let number: Option<i32> =
+                Body::parse(self.body)?.take("version", Kind::InvalidVersion)?;
+            let number = number
+                .ok_or_else(|| ApiError::new(Kind::InvalidVersion, "The version is missing"))?;
             declared_version = Some(self.version(subject, &number.to_string(), false)?.0);
         }
         self.store(subject, Settings { declared_version, ..self.state.own_settings(subject) })?;
@@ -72,11 +76,10 @@ impl Call<'_> {
         }
         self.denied = Some((Action::Configure, Some(subject.to_owned())));
         Err(ApiError::new(
-            FORBIDDEN,
+            Kind::Forbidden,
             format!(
-                "User may not change subject '{subject}', because its own records are validated \
-                 against it; hint: use a registered version, or ask the subject's owner for a new one"
+                "User may not change subject '{subject}', because its own records are validated against it"
             ),
-        ))
+        ).hint("use a registered version, or ask the subject's owner for a new one"))
     }
 }

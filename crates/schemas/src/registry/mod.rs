@@ -17,6 +17,7 @@ mod request;
 mod state;
 mod subject;
 
+use error_report::RegistryErrorKind as Kind;
 use serde_json::{Value, json};
 
 pub use self::check::{Checker, Failure, Level, Rule, ValidatorCache};
@@ -174,9 +175,9 @@ impl Call<'_> {
                 | ["subjects" | "config" | "mode", _]
                 | ["subjects", _, "versions", ..],
             ) => {
-                return Err(ApiError::new(405, "HTTP 405 Method Not Allowed"));
+                return Err(ApiError::new(Kind::MethodNotAllowed, "HTTP 405 Method Not Allowed"));
             }
-            _ => return Err(ApiError::new(404, "HTTP 404 Not Found")),
+            _ => return Err(ApiError::new(Kind::NoSuchRoute, "HTTP 404 Not Found")),
         };
         Ok(value.to_string())
     }
@@ -192,24 +193,21 @@ impl Call<'_> {
         }
         self.denied = Some((action, subject.map(str::to_owned)));
         let resource = subject.map_or("the registry".to_owned(), |it| format!("subject '{it}'"));
-        let hint = match action {
-            Action::Read => "; hint: grant Describe",
-            Action::Configure => "; hint: grant AlterConfigs",
-            Action::Write | Action::Delete => "",
-        };
-        Err(ApiError::new(
-            error::FORBIDDEN,
-            format!("User is denied operation {action:?} on {resource}{hint}"),
-        ))
+        let message = format!("User is denied operation {action:?} on {resource}");
+        let error = ApiError::new(Kind::Forbidden, message);
+        Err(match action {
+            Action::Read => error.hint("grant Describe"),
+            Action::Configure => error.hint("grant AlterConfigs"),
+            Action::Write | Action::Delete => error,
+        })
     }
 
     fn require_level_2(&self, feature: &str) -> Result<()> {
         if self.context.feature_level >= 2 {
             return Ok(());
         }
-        Err(ApiError::not_permitted(format!(
-            "{feature} requires klamm.schema.version 2; hint: run `klamm cluster finalize`"
-        )))
+        Err(ApiError::not_permitted(format!("{feature} requires klamm.schema.version 2"))
+            .hint("run `klamm cluster finalize`"))
     }
 
     fn require_contexts(&self, subject: &str) -> Result<()> {

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use error_report::RegistryErrorKind as Kind;
 use serde_json::{Value, json};
 
-use super::error::{
-    FORBIDDEN, INVALID_VERSION, SCHEMA_NOT_FOUND, SUBJECT_NOT_FOUND, VERSION_NOT_FOUND,
-};
 use super::state::{RegisteredSchema, Version};
 use super::subject::{ALL_CONTEXTS, context_name, context_of, qualify, split_subject};
 use super::{Action, ApiError, Call, Result};
@@ -38,9 +36,8 @@ impl<'a> Call<'a> {
         let mut out = String::new();
         for (subject, number, version) in self.target.page(listed) {
             if out.len() > LISTING_BYTES_MAX {
-                return Err(ApiError::not_permitted(
-                    "The response is larger than 16 MiB; hint: use offset and limit",
-                ));
+                return Err(ApiError::not_permitted("The response is larger than 16 MiB")
+                    .hint("use offset and limit"));
             }
             // A repair can remove a schema that a later version of another subject shares.
             let Ok(definition) = self.state.definition(subject, version.id) else { continue };
@@ -99,7 +96,8 @@ impl<'a> Call<'a> {
         let mut entries = self.versions(subject, self.with_deleted())?.into_iter();
         let matched = entries
             .rfind(|(_, it)| self.state.definition(subject, it.id).is_ok_and(has_properties));
-        let matched = matched.ok_or_else(|| ApiError::new(SCHEMA_NOT_FOUND, "Schema not found"))?;
+        let matched =
+            matched.ok_or_else(|| ApiError::new(Kind::SchemaNotFound, "Schema not found"))?;
         self.describe_version(subject, matched)
     }
 
@@ -184,10 +182,11 @@ impl<'a> Call<'a> {
             return Ok(matched);
         }
         Err(match self.denied {
-            Some(_) => {
-                ApiError::new(FORBIDDEN, format!("User is denied operation Read on schema {text}"))
-            }
-            None => ApiError::new(SCHEMA_NOT_FOUND, format!("Schema {text} not found")),
+            Some(_) => ApiError::new(
+                Kind::Forbidden,
+                format!("User is denied operation Read on schema {text}"),
+            ),
+            None => ApiError::new(Kind::SchemaNotFound, format!("Schema {text} not found")),
         })
     }
 
@@ -215,7 +214,7 @@ impl<'a> Call<'a> {
     ) -> Result<Vec<(i32, Version)>> {
         let entries = Some(self.state.versions_of(subject, with_deleted).collect::<Vec<_>>());
         entries.filter(|it| !it.is_empty()).ok_or_else(|| {
-            ApiError::new(SUBJECT_NOT_FOUND, format!("Subject '{subject}' not found."))
+            ApiError::new(Kind::SubjectNotFound, format!("Subject '{subject}' not found."))
         })
     }
 
@@ -230,8 +229,9 @@ impl<'a> Call<'a> {
             .versions(subject, with_deleted)?
             .into_iter()
             .rfind(|(number, _)| requested.is_none_or(|it| it == *number));
-        matched
-            .ok_or_else(|| ApiError::new(VERSION_NOT_FOUND, format!("Version {text} not found.")))
+        matched.ok_or_else(|| {
+            ApiError::new(Kind::VersionNotFound, format!("Version {text} not found."))
+        })
     }
 
     pub(super) fn describe_version(&self, subject: &str, version: (i32, Version)) -> Result {
@@ -249,7 +249,7 @@ impl<'a> Call<'a> {
                 for reference in self.state.all_references(definition) {
                     if !self.may_read(reference.target()) {
                         let message = "User is denied operation Read on a referenced subject";
-                        return Err(ApiError::new(FORBIDDEN, message));
+                        return Err(ApiError::new(Kind::Forbidden, message));
                     }
                 }
                 description["schema"] = self.state.inline(definition)?.into();
@@ -266,7 +266,7 @@ pub(super) fn parse_version(text: &str) -> Result<Option<i32>> {
         Ok(number @ 1..) => Ok(Some(number)),
         _ if matches!(text, "latest" | "-1") => Ok(None),
         _ => Err(ApiError::new(
-            INVALID_VERSION,
+            Kind::InvalidVersion,
             format!("Invalid version {text:?}: expected a positive integer or \"latest\""),
         )),
     }

@@ -2,13 +2,12 @@
 
 use std::sync::{Mutex, OnceLock};
 
+use error_report::RegistryErrorKind as Kind;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::contract::RequestedContract;
-use super::error::{
-    INCOMPATIBLE, INVALID_SCHEMA, INVALID_VERSION, SCHEMA_NOT_FOUND, VERSION_NOT_FOUND,
-};
+
 use super::read::{parse_version, with_version};
 use super::request::Body;
 use super::state::{Compatibility, Key, LastId, Mode, RegisteredSchema, Version};
@@ -91,7 +90,7 @@ impl Call<'_> {
         if let Some(existing) = self.registered(subject, &candidate, true).next() {
             return self.describe_version(subject, existing);
         }
-        let mut message = "Schema not found".to_owned();
+        let mut error = ApiError::new(Kind::SchemaNotFound, "Schema not found");
         for (number, version) in self.state.versions_of(subject, self.with_deleted()).rev() {
             let stored = self.state.definition(subject, version.id)?;
             if !candidate.has_hash_of(stored) || !candidate.requested.matches(&stored.contract) {
@@ -102,13 +101,15 @@ impl Call<'_> {
             if candidate.is_descriptor && stored.schema == candidate.parsed.canonical {
                 return self.describe_version(subject, (number, version));
             }
-            message = format!(
+            let message = format!(
                 "Schema not found. Version {number} numbers the nested messages that follow a map \
-                 field differently; hint: declare nested messages before map fields, or let the \
-                 producer register its own schema"
+                 field differently"
+            );
+            error = ApiError::new(Kind::SchemaNotFound, message).hint(
+                "declare nested messages before map fields, or let the producer register its own schema",
             );
         }
-        Err(ApiError::new(SCHEMA_NOT_FOUND, message))
+        Err(error)
     }
 
     pub(super) fn test_compatibility(&mut self, subject: &str, version: Option<&str>) -> Result {
@@ -117,7 +118,7 @@ impl Call<'_> {
         let baseline = match version {
             Some(text) if parse_version(text)?.is_some() => {
                 let missing =
-                    |_| ApiError::new(VERSION_NOT_FOUND, format!("Version {text} not found."));
+                    |_| ApiError::new(Kind::VersionNotFound, format!("Version {text} not found."));
                 vec![self.version(subject, text, false).map_err(missing)?]
             }
             Some(_) => Vec::from_iter(self.state.versions_of(subject, false).next_back()),
@@ -175,7 +176,7 @@ impl Call<'_> {
             }
             (false, None) if number != next => {
                 return Err(ApiError::new(
-                    INVALID_SCHEMA,
+                    Kind::InvalidSchema,
                     format!("The next version is {next}, not {number}"),
                 ));
             }
@@ -230,7 +231,7 @@ impl Call<'_> {
             let message = format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {problem}"
             );
-            return Err(ApiError::new(INCOMPATIBLE, message));
+            return Err(ApiError::new(Kind::Incompatible, message));
         }
         let existing = self
             .state
@@ -340,10 +341,10 @@ impl Call<'_> {
             let old = self.state.parse_stored(self.state.definition(subject, version.id)?)?;
             budget.spend(old.source_bytes()).map_err(|_| {
                 ApiError::new(
-                    INVALID_SCHEMA,
-                    "The subject's earlier versions are too large for a transitive check; hint: \
-                     delete old versions, or choose a level that is not transitive",
+                    Kind::InvalidSchema,
+                    "The subject's earlier versions are too large for a transitive check",
                 )
+                .hint("delete old versions, or choose a level that is not transitive")
             })?;
             if backward && let Err(error) = new.can_read_within(&old, budget) {
                 return Ok(Some(format!(
@@ -363,15 +364,15 @@ impl Call<'_> {
         let mut body = Body::parse(self.body)?;
         body.reject_unsupported(
             |name| matches!(name, "schemaTagsToAdd" | "schemaTagsToRemove"),
-            INVALID_SCHEMA,
+            Kind::InvalidSchema,
         )?;
         let requested = RequestedContract::take(&mut body)?;
         let mut format: Format =
-            body.take_constant("schemaType", INVALID_SCHEMA)?.unwrap_or_default();
-        let mut text: String = body.take("schema", INVALID_SCHEMA)?.unwrap_or_default();
-        let id = body.take("id", INVALID_SCHEMA)?.filter(|id| *id > 0);
-        let version = body.take("version", INVALID_VERSION)?.filter(|version| *version > 0);
-        let guid = body.take("guid", INVALID_SCHEMA)?.filter(|_| id.is_some());
+            body.take_constant("schemaType", Kind::InvalidSchema)?.unwrap_or_default();
+        let mut text: String = body.take("schema", Kind::InvalidSchema)?.unwrap_or_default();
+        let id = body.take("id", Kind::InvalidSchema)?.filter(|id| *id > 0);
+        let version = body.take("version", Kind::InvalidVersion)?.filter(|version| *version > 0);
+        let guid = body.take("guid", Kind::InvalidSchema)?.filter(|_| id.is_some());
         let mut references = self.references(subject, &mut body)?;
         // An imported version is complete, and inherits nothing.
         let latest = self.state.versions_of(subject, false).next_back().filter(|_| id.is_none());
@@ -447,7 +448,7 @@ impl Call<'_> {
     /// of `parent`, and is returned qualified with its context.
     fn references(&mut self, parent: &str, body: &mut Body) -> Result<Vec<Reference>> {
         let mut references: Vec<Reference> =
-            body.take("references", INVALID_SCHEMA)?.unwrap_or_default();
+            body.take("references", Kind::InvalidSchema)?.unwrap_or_default();
         if references.len() > REFERENCES_MAX {
             return Err(Error::new(format_args!("more than {REFERENCES_MAX} references")).into());
         }

@@ -1,10 +1,10 @@
 //! Requests and responses, whether they arrive over HTTP or the Kafka protocol.
 
+use error_report::RegistryErrorKind as Kind;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::error::BAD_REQUEST;
 use super::subject::{parse_context, qualify};
 use super::{ApiError, Result};
 use crate::Error;
@@ -110,30 +110,35 @@ impl Body {
     pub(super) fn parse(body: &[u8]) -> Result<Self> {
         match parse_json(body) {
             Ok(Value::Object(members)) => Ok(Self(members)),
-            Ok(_) => Err(ApiError::new(BAD_REQUEST, "The request body must be a JSON object")),
-            Err(error) => {
-                Err(ApiError::new(BAD_REQUEST, format!("Cannot read the request body: {error}")))
-            }
+            Ok(_) => Err(ApiError::new(Kind::BadRequest, "The request body must be a JSON object")),
+            Err(error) => Err(ApiError::new(
+                Kind::BadRequest,
+                format!("Cannot read the request body: {error}"),
+            )),
         }
     }
 
-    /// Removes a member. A value of the wrong type is an error with `code`.
-    pub(super) fn take<T: DeserializeOwned>(&mut self, name: &str, code: u32) -> Result<Option<T>> {
+    /// Removes a member. A value of the wrong type is an error of this kind.
+    pub(super) fn take<T: DeserializeOwned>(
+        &mut self,
+        name: &str,
+        kind: Kind,
+    ) -> Result<Option<T>> {
         let value = self.0.remove(name).filter(|it| it != "").unwrap_or_default();
         serde_json::from_value(value)
-            .map_err(|error| ApiError::new(code, format!("Invalid {name}: {}", Error::new(error))))
+            .map_err(|error| ApiError::new(kind, format!("Invalid {name}: {}", Error::new(error))))
     }
 
     /// As [`Self::take`], for a constant that may be written in any case.
     pub(super) fn take_constant<T: DeserializeOwned>(
         &mut self,
         name: &str,
-        code: u32,
+        kind: Kind,
     ) -> Result<Option<T>> {
         if let Some(Value::String(text)) = self.0.get_mut(name) {
             text.make_ascii_uppercase();
         }
-        self.take(name, code)
+        self.take(name, kind)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -144,11 +149,11 @@ impl Body {
     pub(super) fn reject_unsupported(
         &self,
         is_unsupported: impl Fn(&str) -> bool,
-        code: u32,
+        kind: Kind,
     ) -> Result<()> {
         match self.0.iter().find(|(name, value)| is_unsupported(name) && !is_empty(value)) {
             Some((name, _)) => {
-                Err(ApiError::new(code, format!("{} is not supported", Error::new(name))))
+                Err(ApiError::new(kind, format!("{} is not supported", Error::new(name))))
             }
             None => Ok(()),
         }

@@ -1,7 +1,8 @@
 //! Subject names. `:.NAME:SUBJECT` is a subject in a context, and `:.NAME:` stands for the context
 //! itself (ADR 0033).
 
-use super::error::INVALID_SUBJECT;
+use error_report::RegistryErrorKind as Kind;
+
 use super::{ApiError, Result};
 
 /// What serializers append to a topic's name to form a subject.
@@ -84,12 +85,12 @@ pub(super) fn check_name(subject: &str) -> Result<()> {
     } else if name.starts_with(":.") {
         Err(invalid("contexts cannot be nested"))
     } else if context == GLOBAL_CONTEXT {
-        Err(invalid("the context .__GLOBAL is not supported; hint: use /config and /mode"))
+        Err(invalid("the context .__GLOBAL is not supported").hint("use /config and /mode"))
     } else {
         Ok(())
     }
 }
 
 fn invalid(reason: &str) -> ApiError {
-    ApiError::new(INVALID_SUBJECT, format!("Invalid subject: {reason}"))
+    ApiError::new(Kind::InvalidSubject, format!("Invalid subject: {reason}"))
 }

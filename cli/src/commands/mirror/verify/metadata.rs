@@ -342,8 +342,8 @@ impl Verification<'_> {
         let admin = self.local.admin();
         let source = async |target: &str| registry.get(target).await;
         let local = async |target: &str| match admin.registry("GET", target, &Value::Null).await {
-            Err(error) if matches!(error.code(), Some(404 | 40400..40500)) => Ok(Value::Null),
-            result => result.map_err(|error| ErrorReport::new(None, error)),
+            Err(error) if error.kind().is_some_and(|kind| kind.status() == 404) => Ok(Value::Null),
+            result => result.map_err(|error| ErrorReport::parse_as(None, error)),
         };
         let (subjects, settings) = list(&source).await?;
         let (local_subjects, local_settings) = list(&local).await?;
