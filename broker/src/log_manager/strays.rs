@@ -19,6 +19,7 @@ use std::time::Duration;
 use engine::TopicId;
 use engine::metadata::Image;
 use storage::{Checkpoint, DiscoveredPartition, LogDir, RemovedStray};
+use world::sync::lock;
 use world::tasks::{Pool, blocking};
 
 use super::LogManager;
@@ -98,13 +99,13 @@ fn try_move(
 /// Periodically deletes expired stray directories. Runs forever.
 pub(crate) async fn run_cleanup(logs: &Arc<LogManager>) {
     loop {
-        let waiting =
-            std::mem::take(&mut *logs.unmoved_strays.lock().expect("the lock is not poisoned"));
+        // They stay listed until they are moved, in case this task restarts.
+        let waiting = lock(&logs.unmoved_strays).clone();
         let unmoved = move_aside(logs, waiting.clone()).await;
         for stray in waiting.iter().filter(|it| !unmoved.contains(it)) {
+            lock(&logs.unmoved_strays).retain(|other| other != stray);
             logs.release_dir(&stray.partition);
         }
-        logs.unmoved_strays.lock().expect("the lock is not poisoned").extend(unmoved);
         delete_expired(logs).await;
         logs.node.world.clock.sleep(CLEANUP_INTERVAL).await;
     }

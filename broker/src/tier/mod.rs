@@ -355,7 +355,8 @@ impl TieredStorage {
         let settings = config::Settings::resolve(config::Properties::new()).unwrap();
         let (tiers, executor) =
             Self::new(&world, dir, log_dir, Some(Arc::clone(&bucket)), &settings.broker);
-        tokio::task::spawn_local(executor.expect("there is a bucket").run());
+        let requests = executor.expect("there is a bucket").run();
+        world::TaskSupervisor::new(&world).spawn_essential("bucket-requests", requests);
         (tiers, bucket)
     }
 }
