@@ -160,6 +160,7 @@ fn batch(codec: Codec, producer: Option<i64>) -> Records {
     batch.finish().freeze().into()
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of samples")]
 fn data(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
     use delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
     use fetch::request::{FetchPartition, FetchTopic, ForgottenTopic};

@@ -395,6 +395,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm per event")]
 fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
     match event {
         Event::Create { name, partitions, replicas, config } => {

@@ -162,6 +162,7 @@ impl Cluster {
         self.apply(Event::ApplyMetadata(node_index, usize::MAX));
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm per event")]
     pub(crate) fn apply(&mut self, event: Event) {
         match event {
             Event::Produce(node_index) => {
