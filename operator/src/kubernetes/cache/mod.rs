@@ -6,6 +6,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::catch_unwind;
 use std::rc::Rc;
 
 use crds::{Cluster, Key, Kind, Resource};
@@ -336,7 +337,11 @@ fn parse_resource(kind: Kind, mut object: Value) -> Result<Resource, String> {
     if object["status"]["observedGeneration"] == crds::conditions::NOT_OBSERVED {
         object["status"] = Value::Null;
     }
-    Resource::from_json(kind, object).map_err(|error| error.to_string())
+    // A watch is essential, and one tenant's resource must not end every replica of the operator.
+    match catch_unwind(move || Resource::from_json(kind, object)) {
+        Ok(parsed) => parsed.map_err(|error| error.to_string()),
+        Err(_) => Err("its parser has panicked".to_owned()),
+    }
 }
 
 #[cfg(test)]
