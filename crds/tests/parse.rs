@@ -265,7 +265,7 @@ fn invalid_yaml_yields_one_error_with_its_location() {
     check("a: 1\na: 2\n", &expect!["orders.yaml:2:1: not YAML: duplicate mapping key: a"]);
     check(
         &format!("{MINIMAL}---\nkind: \"Topic\n"),
-        &expect!["orders.yaml:17:1: not YAML: invalid indentation in multiline quoted scalar"],
+        &expect!["orders.yaml:16:7: not YAML: unclosed quote"],
     );
     check(
         "a: &a [*a]\n",

@@ -475,6 +475,8 @@ mod tests {
         alerts.retain(|alert| !SCENARIOS.iter().any(|it| it.alerts.contains(&alert.as_str())));
         // These have rule tests only, because they take tens of thousands of requests.
         alerts.retain(|alert| !alert.ends_with("MemoryNearLimit"));
+        // This has rule tests only, because no known input makes a task panic.
+        alerts.retain(|alert| alert != "KlammTaskRestarts");
         // These have rule tests only, because the clusters of this module have no racks and are not secured.
         assert_eq!(
             alerts,
