@@ -59,6 +59,16 @@ impl<K> ErrorReport<K> {
         Self { hint: Some(hint.into()), ..self }
     }
 
+    /// Adds a hint after any that the cause has given.
+    #[must_use]
+    pub fn and_hint(self, hint: impl Display) -> Self {
+        let hint = match &self.hint {
+            Some(first) => format!("{first}; {hint}"),
+            None => hint.to_string(),
+        };
+        self.with_hint(hint)
+    }
+
     /// Sets the hint, unless there is one.
     #[must_use]
     pub fn or_hint(self, hint: impl Into<String>) -> Self {
@@ -106,5 +116,6 @@ mod tests {
     fn the_hints_of_several_layers_become_one() {
         let report = ErrorReport::parse("full; hint: free space; hint: restart").or_hint("unused");
         assert_eq!(report.hint.as_deref(), Some("free space; restart"));
+        assert_eq!(report.and_hint("wait").hint.as_deref(), Some("free space; restart; wait"));
     }
 }

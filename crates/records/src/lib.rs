@@ -44,18 +44,19 @@ pub enum ProblemKind {
 }
 
 impl Error {
+    /// The cause may be another crate's error, whose hint is a part of its text.
     fn new(kind: ProblemKind, cause: impl Display) -> Self {
-        Problem::new(kind, cause).into()
+        Problem::parse_as(kind, cause).into()
     }
 
-    fn with_hint(kind: ProblemKind, cause: impl Display, hint: impl Into<String>) -> Self {
-        Problem::new(kind, cause).with_hint(hint).into()
+    fn with_hint(kind: ProblemKind, cause: impl Display, hint: impl Display) -> Self {
+        Problem::parse_as(kind, cause).and_hint(hint).into()
     }
 }
 
 /// Returns the problem of an input that cannot be parsed.
 fn invalid(cause: impl Display) -> Problem {
-    Problem::new(ProblemKind::Invalid, cause)
+    Problem::parse_as(ProblemKind::Invalid, cause)
 }
 
 /// Reads what Kafka's serializers for `Integer` and `Long` write, unless it could be text.
@@ -66,5 +67,23 @@ pub fn binary_integer(data: &[u8]) -> Option<i64> {
             data.first_chunk().copied().map(i64::from_be_bytes)
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hint_of_a_cause_becomes_the_hint_of_the_problem() {
+        let cause = ErrorReport::new((), "not exact").with_hint("put it in quotes");
+        for (error, hint) in [
+            (Error::new(ProblemKind::Invalid, &cause), "put it in quotes"),
+            (invalid(&cause).into(), "put it in quotes"),
+            (Error::with_hint(ProblemKind::Invalid, &cause, "retry"), "put it in quotes; retry"),
+        ] {
+            let Error::Found(problem) = error else { panic!("{error}") };
+            assert_eq!((&*problem.message, problem.hint.as_deref()), ("not exact", Some(hint)));
+        }
     }
 }
