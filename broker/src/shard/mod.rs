@@ -24,7 +24,7 @@ use crate::controller_client::{BrokerLifecycle, ControllerChannel};
 use crate::coordinator::GroupCoordinator;
 use crate::ids::PartitionId;
 use crate::log_manager::LogManager;
-use crate::memory::MemoryBudget;
+use crate::memory::{MemoryBudget, Share};
 use crate::mirror::{MirrorLeaders, Mirrors};
 use crate::net::FrameBuffers;
 use crate::partition::{DirtyPartitions, PartitionRef};
@@ -61,9 +61,10 @@ pub(crate) struct ShardBuilder {
 
 impl ShardBuilder {
     fn build(self, index: usize) -> Rc<Shard> {
-        let frame_budget = self.logs.tail_budget / 2;
         let state = self.logs.node.state();
         let broker = &state.settings.broker;
+        let frame_budget = Share::FrameBuffers.bytes(broker, &*self.logs.node.world.disk)
+            / self.routers.shards.len();
         let slots = usize::try_from(broker.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let sessions = SessionConfig {
             max_sessions: slots.div_ceil(self.routers.shards.len()),

@@ -3,9 +3,6 @@
 
 /// The size of the parts in which a segment is uploaded and read back.
 pub(super) const TRANSFER_PART_BYTES: usize = 8 << 20;
-/// The smallest budget with which transfers overlap, and the largest that one client thread can keep busy.
-const BUDGET_MIN: usize = 48 << 20;
-const BUDGET_MAX: usize = 2 << 30;
 
 /// The memory for each use, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +17,7 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) fn new(budget: usize) -> Self {
-        let eighth = budget.clamp(BUDGET_MIN, BUDGET_MAX) / 8;
+        let eighth = budget / 8;
         Self { transfer_bytes: 3 * eighth, record_bytes: 4 * eighth, index_bytes: eighth }
     }
 
