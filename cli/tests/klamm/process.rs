@@ -281,13 +281,11 @@ impl Shell for Up {
 pub(crate) struct Background(pub(crate) Process<()>);
 
 impl Background {
-    /// Starts `command` with the lines of `input` on a pipe as its standard input.
+    /// Starts `command` with `input` on a pipe as its standard input.
     pub(crate) fn start(command: &mut Command, input: &str) -> Self {
         let mut process = Process::start_logged("klamm", command).expect("the command starts");
-        for line in input.lines() {
-            // The command may have exited without reading its input.
-            let _ = process.write(line);
-        }
+        // The command may have exited without reading its input.
+        let _ = process.write_text(input.to_owned());
         process.close_input();
         Self(process)
     }

@@ -171,8 +171,16 @@ impl<E: Send + 'static> Process<E> {
     /// # Errors
     /// If the process no longer reads its input.
     pub fn write(&mut self, line: &str) -> Result<()> {
+        self.write_text(line.to_owned() + "\n")
+    }
+
+    /// Like [`Self::write`], but adds no line break.
+    ///
+    /// # Errors
+    /// If the process no longer reads its input.
+    pub fn write_text(&mut self, text: String) -> Result<()> {
         let input = self.input.as_ref().context("standard input is closed")?;
-        let result = input.send(line.to_owned() + "\n");
+        let result = input.send(text);
         result.map_err(|_| {
             anyhow!("{} closed its standard input\n{}", self.name, self.recent_output())
         })
