@@ -8,7 +8,7 @@ use operator::kubernetes::objects::{Object as _, PodExt as _};
 use serde::de::DeserializeOwned;
 
 use super::forward;
-use super::runner::{Kubectl, parse};
+use super::runner::Kubectl;
 use crate::commands::connector::{self, ConnectorCommand};
 use crate::failure::Failure;
 
@@ -23,12 +23,12 @@ pub(super) fn run(kubectl: &Kubectl, command: &ConnectorCommand) -> Result<(), F
     let key = connector.connect_key();
     let kubectl = &kubectl.in_namespace(&key.namespace);
     let connect: Connect = get(kubectl, "connects.klamm.io", &key.name)?;
-    let is_ready_worker = |pod: &Pod| {
+    let is_ready_worker = |pod: &&Pod| {
         let owner = pod.metadata.owner_references.iter().flatten().next();
         pod.is_serving() && owner.is_some_and(|it| it.name == connect.object_name())
     };
-    let pods = kubectl.get(&["pods", "-l", &format!("{CONNECT_LABEL}={}", key.name)])?;
-    let Some(pod) = pods.iter().filter_map(|pod| parse(pod).ok()).find(is_ready_worker) else {
+    let pods = kubectl.get_as::<Pod>(&["pods", "-l", &format!("{CONNECT_LABEL}={}", key.name)])?;
+    let Some(pod) = pods.iter().find(is_ready_worker) else {
         let hint = format!("see `kubectl describe connects.klamm.io {}`", key.name);
         return Err(Failure::new(format!("{key} has no ready worker")).hint(hint));
     };
