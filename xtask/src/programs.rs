@@ -17,7 +17,7 @@ pub(crate) struct ProgramArgs {
 impl ProgramArgs {
     /// Whether the arguments only print information, so that no release build is needed.
     pub(crate) fn is_info_only(&self) -> bool {
-        self.arguments.iter().any(|it| ["--help", "-h", "--report", "--rules"].contains(&&**it))
+        self.arguments.iter().any(|it| ["--help", "-h", "--report"].contains(&&**it))
     }
 }
 

@@ -2,7 +2,7 @@
 
 mod load;
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -115,8 +115,8 @@ impl Args {
 fn tls(args: &Args) -> Result<bool> {
     let (jars, dir) =
         (Kafka::find()?.context("Apache Kafka needs Java and Maven")?, tempfile::tempdir()?);
-    let free = || launch::free_port().map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-    let [plaintext, secure, controller] = [free()?, free()?, free()?];
+    let [plaintext, secure, controller] =
+        [launch::free_address()?, launch::free_address()?, launch::free_address()?];
     let settings = format!(
         "listeners=PLAINTEXT://{plaintext},SSL://{secure},CONTROLLER://{controller}
          advertised.listeners=PLAINTEXT://{plaintext},SSL://{secure}

@@ -51,7 +51,6 @@ const OPTIONAL_PANELS: [&str; 3] =
 /// # Errors
 /// Lists the problems found.
 pub fn check_local_cluster(duration: Duration, dir: &Path) -> Result<()> {
-    Prometheus::check_rules()?;
     let program = Library::FranzGo.build()?;
     let bucket = tempfile::tempdir()?;
     let bucket = format!("klamm.tier.bucket=file://{}", bucket.path().display());

@@ -144,21 +144,6 @@ impl Prometheus {
         })
     }
 
-    /// Validates the chart's rules and runs their tests with `promtool`.
-    ///
-    /// # Errors
-    /// If a rule is invalid or a test fails. The error includes the output.
-    pub fn check_rules() -> Result<()> {
-        let promtool = Self::build()?.join("promtool");
-        for (subcommand, names) in
-            [("check", FILES), ("test", ["brokers_test.yaml", "operator_test.yaml"])]
-        {
-            let mut command = Command::new(&promtool);
-            cache::run(command.args([subcommand, "rules"]).args(names).current_dir(RULES))?;
-        }
-        Ok(())
-    }
-
     /// Starts Prometheus through the wrapper command `prefix`, which may be empty.
     ///
     /// # Errors

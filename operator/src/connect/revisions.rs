@@ -1,6 +1,6 @@
 //! Stores the workers' settings. Each revision has its own keys in the Secret for as long as a worker may start with it.
 //!
-//! The keys without a revision have the latest settings. Pods of release 9820c811 read those, so they stay unchanged
+//! The keys without a revision have the latest settings. Pods of release 0.2.0 read those, so they stay unchanged
 //! until the last such pod is replaced.
 
 use crds::Connect;

@@ -62,7 +62,7 @@ pub trait ConnectPlatform {
 pub struct WorkerRevision {
     /// The digest of the settings.
     pub id: String,
-    /// The names of its own files. The workers of release 9820c811 have none, and share the Secret's other keys.
+    /// The names of its own files. The workers of release 0.2.0 have none, and share the Secret's other keys.
     pub files: Vec<String>,
 }
 

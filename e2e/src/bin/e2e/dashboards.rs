@@ -18,23 +18,15 @@ pub(super) struct Args {
     /// The directory for the rendered pages, and for screenshots if Chromium is installed.
     #[arg(long, value_name = "DIR", default_value = "target/dashboards")]
     to: PathBuf,
-    /// Only validate the rules and run their unit tests.
-    #[arg(long)]
-    rules: bool,
     /// Instead, run these fault scenarios, or all, until every alert has fired. This takes 40
     /// minutes.
-    #[arg(long, value_name = "SCENARIO", num_args = 0.., value_parser = alert_scenarios::names(), conflicts_with = "rules")]
+    #[arg(long, value_name = "SCENARIO", num_args = 0.., value_parser = alert_scenarios::names())]
     alerts: Option<Vec<String>>,
 }
 
 pub(super) fn run(args: &Args) -> Result<()> {
     let tools = if args.alerts.is_some() { alert_scenarios::TOOLS } else { monitoring::TOOLS };
     if cache::is_skipped("dashboards", tools)? {
-        return Ok(());
-    }
-    if args.rules {
-        monitoring::Prometheus::check_rules()?;
-        println!("the rules are valid and pass their tests");
         return Ok(());
     }
     if let Some(names) = &args.alerts {

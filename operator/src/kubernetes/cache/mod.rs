@@ -35,8 +35,6 @@ pub(super) struct Cache {
     /// number of Clusters.
     by_cluster: BTreeMap<Key, BTreeMap<(WatchedKind, NamespacedName), Rc<Cached>>>,
     resources: Rc<Resources>,
-    /// The resources that failed to deserialize, with the error.
-    malformed: BTreeMap<Key, String>,
     last_applied: BTreeMap<(WatchedKind, NamespacedName), Applied>,
 }
 
@@ -131,12 +129,10 @@ impl Cache {
             Ok(resource) => resource,
             Err(error) => {
                 tracing::warn!(resource = %key, error, "cannot parse the resource; ignoring it");
-                self.malformed.insert(key.clone(), error);
                 Rc::make_mut(&mut self.resources).remove(&key);
                 return Trigger::Nothing;
             }
         };
-        self.malformed.remove(&key);
         let cluster = resource.parent_key();
         let trigger = match self.resources.get(&key) {
             Some(old) if !needs_reconcile(old, &resource) => Trigger::Nothing,
@@ -161,7 +157,6 @@ impl Cache {
     fn remove(&mut self, watched: WatchedKind, name: &NamespacedName) -> Trigger {
         if let Some(kind) = watched.resource_kind() {
             let key = Key { kind, namespace: name.0.clone(), name: name.1.clone() };
-            self.malformed.remove(&key);
             let Some(old) = Rc::make_mut(&mut self.resources).remove(&key) else {
                 return Trigger::Nothing;
             };
