@@ -27,9 +27,9 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
 
 /// The first release, which predates security.
 pub(super) const FIRST_RELEASE: &str = "40eba7d";
-pub(super) const LATEST_RELEASE: &str = "9820c811";
+pub(super) const LATEST_RELEASE: &str = "bdb6aba6";
 /// Its level of `klamm.metadata.version`.
-const LATEST_RELEASE_LEVEL: &str = "6";
+const LATEST_RELEASE_LEVEL: &str = "9";
 const KIND: &str = "cluster.klamm.io";
 const USERS: [&str; 2] = ["with-password", "with-certificate"];
 const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,7 +66,7 @@ fn documented_steps() -> Result<[String; 4]> {
     // The release's image is tagged with its commit, by a value that Helm would keep.
     let previous = format!("klamm:{LATEST_RELEASE}");
     let replacements =
-        [("klamm:0.2.0", previous.as_str()), ("--reset-then-reuse-values", "--reset-values")];
+        [("klamm:0.3.0", previous.as_str()), ("--reset-then-reuse-values", "--reset-values")];
     let steps = commands("upgrade.md", &replacements)?;
     steps.try_into().map_err(|steps| anyhow!("the page has unexpected steps: {steps:#?}"))
 }
@@ -179,7 +179,9 @@ fn upgrade_brokers(
     }
     session.run(&finalize)?;
     check(ctx)?;
-    ensure!(finalized(&levels(ctx)?)? != before, "the upgrade was not finalized");
+    let features: Vec<Value> = serde_json::from_str(&levels(ctx)?)?;
+    let is_highest = |feature: &Value| feature["finalized"] == feature["newestOfAll"];
+    ensure!(features.iter().all(is_highest), "the upgrade was not finalized: {features:?}");
     sleep(RECONCILE_TIME);
 
     ctx.patch(KIND, "demo", &serde_json::json!({ "upgrade": { "finalizeAfter": "Manual" } }))?;
