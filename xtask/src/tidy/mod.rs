@@ -12,6 +12,7 @@ mod handlers;
 mod layers;
 mod links;
 mod modules;
+mod profiles;
 mod tasks;
 
 use std::path::{Path, PathBuf};
@@ -40,8 +41,9 @@ struct Source {
 /// Runs all rules.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let sources = sources(root)?;
-    let rules: [(&str, Vec<Violation>); 9] = [
+    let rules: [(&str, Vec<Violation>); 10] = [
         ("features", features::check(root)?),
+        ("profiles", profiles::check(&sources)),
         ("links", links::check(root, &sources)),
         ("layers", layers::check(&sources)?),
         ("modules", modules::check(&sources)),
