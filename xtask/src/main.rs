@@ -25,6 +25,7 @@ mod readme;
 #[path = "../../testing/sim/src/results.rs"]
 #[expect(dead_code, unreachable_pub, reason = "shared with two libraries")]
 mod results;
+mod rust_layout;
 mod simulate;
 mod stats;
 mod suite;

@@ -1,9 +1,10 @@
-//! Counts lines, and the sizes of the product's types and functions. It relies on rustfmt's layout.
+//! Counts lines, and the sizes of the product's types and functions.
 
 use std::collections::BTreeMap;
 
 use super::{File, Row, row};
 use crate::product::{Part, classify, without_tests};
+use crate::rust_layout::{body, is_function, without_visibility};
 
 /// The types that have a row of their own, each with its crate.
 const WATCHED_TYPES: [(&str, &str); 4] = [
@@ -71,7 +72,7 @@ impl<'a> Sizes<'a> {
         let lines: Vec<&str> = code.lines().collect();
         for (index, line) in lines.iter().enumerate() {
             let item = without_visibility(line.trim_start());
-            let body = || body(&lines[index..]);
+            let body = || &lines[body(&lines, index).unwrap_or_default()];
             if let Some(rest) = item.strip_prefix("struct ") {
                 let size = self.types.entry((crate_name, identifier(rest))).or_default();
                 for field_type in body().iter().filter_map(|line| field_type(line)) {
@@ -91,30 +92,8 @@ impl<'a> Sizes<'a> {
     }
 }
 
-/// Returns the lines between the braces of the item that starts in the first line.
-fn body<'a, 'b>(lines: &'a [&'b str]) -> &'a [&'b str] {
-    let indent = &lines[0][..lines[0].len() - lines[0].trim_start().len()];
-    let opening = lines.iter().position(|line| line.ends_with(['{', ';', '}']));
-    let Some(opening) = opening.filter(|at| lines[*at].ends_with('{')) else { return &[] };
-    let rest = &lines[opening + 1..];
-    let closing = rest.iter().position(|line| line.strip_prefix(indent) == Some("}"));
-    &rest[..closing.unwrap_or(0)]
-}
-
-fn without_visibility(item: &str) -> &str {
-    match item.strip_prefix("pub") {
-        Some(rest) if rest.starts_with('(') => rest.split_once(") ").map_or(item, |(_, it)| it),
-        Some(rest) if rest.starts_with(' ') => &rest[1..],
-        _ => item,
-    }
-}
-
 fn identifier(text: &str) -> &str {
     text.split(|it: char| !it.is_alphanumeric() && it != '_').next().unwrap_or_default()
-}
-
-fn is_function(item: &str) -> bool {
-    ["fn ", "async fn ", "const fn ", "unsafe fn "].iter().any(|start| item.starts_with(start))
 }
 
 fn field_type(line: &str) -> Option<&str> {

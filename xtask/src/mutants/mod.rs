@@ -1,4 +1,4 @@
-//! `cargo xtask mutants`: mutation testing. Applies one known bug at a time and checks that the
+//! `cargo xtask mutants`: mutation testing. Turns on one known bug at a time and checks that the
 //! simulator or a test detects it.
 //!
 //! A mutant is a patch in `testing/sim/mutants/`. The lines above the diff describe the bug and how
@@ -13,11 +13,14 @@
 //! | `Tests: engine` | The property is a test of this package, since the simulator is unlikely to hit the bug |
 //!
 //! A mutant is caught if the property fails within the seed limit, and the unpatched code passes
-//! the same seeds. Patches are applied to the current commit in a git worktree outside the
-//! repository.
+//! the same seeds. All patches are applied to the current commit in a git worktree outside the
+//! repository, which is built once. For that, a patch may change only the bodies of functions, and
+//! not of those that are `const` or return `impl Trait`.
 //!
-//! With `--resume`, each caught mutant is recorded in a file and skipped as long as the patch and
-//! the code are unchanged.
+//! With `--resume`, each caught mutant is recorded in a file and skipped as long as its patch is
+//! unchanged.
+
+mod combine;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -29,10 +32,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::results;
 use crate::suite::command;
+use combine::{SELECTOR, combine};
 
 /// The directory of the patches, relative to the repository root.
 const PATCHES: &str = "testing/sim/mutants";
-/// Apply known bugs one patch at a time and check that the simulator or tests catch each.
+
+/// Turn on known bugs one at a time and check that the simulator or tests catch each.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Mutants to run, by file name without the extension. Defaults to all.
@@ -108,6 +113,7 @@ struct ControlRuns {
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let mutants = find(root, &args.mutants)?;
     let worktree = Worktree::create(root)?;
+    worktree.build(&mutants)?;
     let previous: Vec<CaughtMutant> = results::read(args.resume.as_deref())?;
     let mut failures = Vec::new();
     let mut control = ControlRuns::default();
@@ -142,7 +148,6 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         }
     }
     println!("── no mutant: must pass");
-    worktree.reset()?;
     worktree.run_control(args, &control)?;
     println!("mutants: {} caught, {} not", mutants.len() - failures.len(), failures.len());
     if failures.is_empty() { Ok(()) } else { bail!("not caught: {}", failures.join(", ")) }
@@ -246,40 +251,33 @@ impl Worktree {
         Ok(Self { tree, target, commit })
     }
 
-    /// Restores the committed files. Only changed files are touched, which keeps rebuilds small.
-    fn reset(&self) -> Result<()> {
-        command(&self.tree, "git", &["reset", "--quiet", "--hard", &self.commit])
-    }
-
     fn simulator(&self) -> String {
         self.target.join("checked/simulate").display().to_string()
     }
 
-    fn build(&self) -> Result<()> {
+    /// Builds the simulator from the commit with all the mutants.
+    fn build(&self, mutants: &[Mutant]) -> Result<()> {
+        command(&self.tree, "git", &["reset", "--quiet", "--hard", &self.commit])?;
+        for (path, text) in combine(&self.tree, mutants)? {
+            fs::write(self.tree.join(path), text)?;
+        }
         let target = self.target.to_str().context("the cache path is not UTF-8")?;
         let arguments =
             ["build", "--quiet", "--package", "sim", "--bin", "simulate", "--target-dir", target];
         command(&self.tree, "cargo", &[&arguments[..], &["--profile=checked"]].concat())
+            .context("the mutants do not compile")
     }
 
-    /// Applies the mutant, and returns the run in which its property fails.
+    /// Returns the run in which the mutant's property fails.
     fn run_mutant(&self, mutant: &Mutant, args: &Args) -> Result<Detection> {
-        self.reset()?;
-        let patch = mutant.patch.to_str().context("the patch path is not UTF-8")?;
-        command(&self.tree, "git", &["apply", patch]).context("the patch no longer applies")?;
         match &mutant.detector {
             &Detector::Simulator { brokers, needs_bucket, ref workload } => {
-                let seed = self.first_failing_seed(
-                    &mutant.property,
-                    brokers,
-                    needs_bucket,
-                    workload,
-                    args,
-                )?;
+                let seed =
+                    self.first_failing_seed(mutant, brokers, needs_bucket, workload, args)?;
                 Ok(Detection::Simulator { brokers, seed, workload: workload.clone() })
             }
             Detector::Tests { package } => {
-                let result = self.test(package, &mutant.property)?;
+                let result = self.test(package, &mutant.property, Some(mutant))?;
                 if result != TestResult::Failed {
                     bail!("not caught: the test result is {result:?}");
                 }
@@ -291,19 +289,20 @@ impl Worktree {
     /// Returns the first seed in which the property fails.
     fn first_failing_seed(
         &self,
-        property: &str,
+        mutant: &Mutant,
         brokers: usize,
         needs_bucket: bool,
         workload: &str,
         args: &Args,
     ) -> Result<u64> {
-        self.build().context("the mutant does not compile")?;
+        let property = &mutant.property;
         let (seeds, brokers) = (format!("0..{}", args.seeds), brokers.to_string());
         let output = Command::new(self.simulator())
             .args(["--seeds", &seeds, "--brokers", &brokers, "--jobs", &args.jobs.to_string()])
             .args(["--until", property])
             .args(needs_bucket.then_some("--bucket"))
             .args(["--workload", workload])
+            .env(SELECTOR, &mutant.name)
             .current_dir(&self.tree)
             .output()?;
         let stdout = String::from_utf8_lossy(&output.stdout);
@@ -318,7 +317,7 @@ impl Worktree {
     }
 
     /// Runs one test.
-    fn test(&self, package: &str, name: &str) -> Result<TestResult> {
+    fn test(&self, package: &str, name: &str, mutant: Option<&Mutant>) -> Result<TestResult> {
         let target = self.target.to_str().context("the cache path is not UTF-8")?;
         let arguments =
             ["test", "--quiet", "--profile=checked", "--package", package, "--target-dir", target];
@@ -328,11 +327,12 @@ impl Worktree {
             .current_dir(&self.tree)
             .status()?;
         if !compiled.success() {
-            bail!("the mutant does not compile");
+            bail!("the tests do not compile");
         }
         let mut test = Command::new("cargo");
         test.args(arguments)
             .args(["--no-fail-fast", "--", "--include-ignored", name])
+            .envs(mutant.map(|mutant| (SELECTOR, &mutant.name)))
             .current_dir(&self.tree);
         let output = test.output()?;
         let stdout = String::from_utf8_lossy(&output.stdout);
@@ -346,7 +346,6 @@ impl Worktree {
 
     /// Checks that the unpatched code passes all seeds and tests that caught a mutant.
     fn run_control(&self, args: &Args, control: &ControlRuns) -> Result<()> {
-        self.build()?;
         for ((brokers, workload), seeds) in &control.seeds {
             let (seeds, brokers) = (format!("0..{seeds}"), brokers.to_string());
             let jobs = args.jobs.to_string();
@@ -356,7 +355,7 @@ impl Worktree {
             command(&self.tree, &self.simulator(), &arguments)?;
         }
         for (package, name) in &control.tests {
-            let result = self.test(package, name)?;
+            let result = self.test(package, name, None)?;
             if result != TestResult::Passed {
                 bail!("{name} of {package}: the result without a mutant is {result:?}");
             }
@@ -419,14 +418,15 @@ mod tests {
     }
 
     #[test]
-    fn each_patch_applies() {
+    fn the_patches_apply_and_can_be_combined() {
         if !crate::suite::is_installed("git") {
             return println!("skipped: git missing");
         }
         let root = crate::suite::root();
-        for Mutant { name, patch, .. } in find(root, &[]).expect("all patches are readable") {
-            let patch = patch.to_str().expect("the path is UTF-8");
-            assert!(git(root, &["apply", "--check", patch]).is_ok(), "{name}");
+        let mutants = find(root, &[]).unwrap();
+        let code: String = combine(root, &mutants).unwrap().into_values().collect();
+        for Mutant { name, .. } in mutants {
+            assert!(code.contains(&format!("{name:?}")), "{name} changes nothing");
         }
     }
 
