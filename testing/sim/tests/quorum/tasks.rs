@@ -17,16 +17,16 @@ const RECORDS: usize = 150;
 /// A running task panics at once. A job that the workload starts does so within this time.
 const PANIC_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The tasks are divided among this many tests, which run in parallel.
-const GROUPS: usize = 2;
 
 /// Settings with which a broker runs all of its permanent tasks.
 fn settings() -> Vec<(&'static str, &'static str)> {
     let others = [
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CLIENT:SASL_SSL"),
+        ("listeners", "PLAINTEXT://{address}:9092,CLIENT://{address}:9093,TOKENS://{address}:9094"),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CLIENT:SSL,TOKENS:SASL_PLAINTEXT"),
         ("klamm.http.listener", "{address}:9644"),
         ("klamm.schema.registry.enable", "true"),
         ("klamm.schema.registry.listener", "{address}:8081"),
+        ("klamm.schema.registry.security.listener", "PLAINTEXT"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
         ("log.segment.delete.delay.ms", "0"),
@@ -134,7 +134,8 @@ async fn check_panic(cluster: &Cluster, task: &'static str, policy: Policy) {
     cluster.wait_until_ready().await;
 }
 
-fn check_group(group: usize) {
+#[test]
+fn each_task_restarts_or_ends_its_broker() {
     run_with(4800, &settings(), async |cluster| {
         tls::install(cluster, "ca");
         oauth::install_keys(cluster);
@@ -149,21 +150,11 @@ fn check_group(group: usize) {
         for expected in ["heartbeats", "metadata-backup", "mirror", "tls-reload", "write"] {
             assert!(tasks.contains_key(expected), "{expected} is not among {tasks:?}");
         }
-        for (task, policy) in tasks.into_iter().skip(group).step_by(GROUPS) {
+        for (task, policy) in tasks {
             check_panic(cluster, task, policy).await;
         }
         assert_records(cluster, 0, RECORDS).await;
     });
-}
-
-#[test]
-fn each_task_of_the_first_group_restarts_or_ends_its_broker() {
-    check_group(0);
-}
-
-#[test]
-fn each_task_of_the_second_group_restarts_or_ends_its_broker() {
-    check_group(1);
 }
 
 #[test]
