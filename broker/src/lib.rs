@@ -14,6 +14,7 @@ mod coordinator;
 mod data_dir;
 mod errors;
 mod exporter;
+mod health;
 mod ids;
 mod lifecycle;
 mod log_config;
@@ -43,6 +44,7 @@ mod staging;
 mod tier;
 mod trace;
 mod transactions;
+mod watchdog;
 
 pub use api::LogLevels;
 pub use data_dir::{DataDirError, lacks_journal};

@@ -2,14 +2,18 @@
 //! of the broker, such as the replica manager.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use client::connection::Connection;
 use engine::{BrokerId, Now};
+use wire::private::health::HealthReport;
 use world::{TaskSupervisor, World, watch};
 
+use crate::health::Health;
 use crate::ids::PartitionId;
 use crate::lifecycle::Lifecycle;
 use crate::metadata::{AppliedMetadataOffset, RecentChanges, State};
-use crate::peer::PeerConnector;
+use crate::peer::{PeerConnector, PeerError, Purpose};
 use crate::quorum::Leadership;
 use crate::security::Security;
 
@@ -20,6 +24,7 @@ pub(crate) struct Node {
     pub(crate) cluster_id: Arc<str>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) supervisor: TaskSupervisor,
+    pub(crate) health: Health,
     pub(crate) peers: PeerConnector,
     pub(crate) security: Arc<Security>,
     pub(crate) states: watch::Receiver<Arc<State>>,
@@ -84,6 +89,38 @@ impl Node {
     pub(crate) fn is_other_rack(&self, state: &State, rack: &str) -> bool {
         let own = state.image.broker(self.id).and_then(|it| it.rack.as_deref());
         !rack.is_empty() && own.is_some_and(|own| !own.is_empty() && own != rack)
+    }
+
+    /// Returns what the probes have measured.
+    pub(crate) fn health_report(&self) -> HealthReport {
+        let now = self.world.clock.tick();
+        HealthReport {
+            wall_ms: self.health.clock.machine_wall_ms(),
+            disk: self.health.disk().stall(now),
+            shards: self.health.shard_stall(now),
+            peers: self.peers.reachability.stalls(now),
+        }
+    }
+
+    /// Returns `klamm.broker.stall.timeout.ms`.
+    pub(crate) fn stall_timeout(&self) -> Duration {
+        Duration::from_millis(
+            self.state().settings.broker.broker_stall_timeout_ms.unsigned_abs().into(),
+        )
+    }
+
+    /// Opens a connection to another node.
+    pub(crate) async fn connect(
+        &self,
+        id: BrokerId,
+        purpose: Purpose,
+    ) -> Result<Connection, PeerError> {
+        let (host, port) = self.address_of(id).ok_or(PeerError::NoAddress)?;
+        let connection = self.peers.connect(&host, port, purpose).await;
+        if connection.is_err() {
+            self.peers.reachability.on_failure(id);
+        }
+        Ok(connection?)
     }
 
     /// A node's first registered listener, or else its address in `controller.quorum.voters`.

@@ -13,7 +13,7 @@ use wire::{ApiKey, Request};
 
 use crate::ids::PartitionId;
 use crate::node::Node;
-use crate::peer::Purpose;
+use crate::peer::{PeerError, Purpose};
 
 /// How often a waiting caller checks that its destination is still the leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,15 +37,6 @@ impl ConnectionKey {
     }
 }
 
-/// Why a request to another broker has no response.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PeerError {
-    #[error("its address is not known")]
-    NoAddress,
-    #[error(transparent)]
-    Client(#[from] client::Error),
-}
-
 /// A cached connection, if one was opened. The lock is held while connecting.
 type CachedConnection = Rc<Mutex<Option<Connection>>>;
 
@@ -67,8 +58,7 @@ impl PeerConnections {
         if let Some(connection) = slot.as_ref().filter(|it| !it.is_closed()) {
             return Ok(connection.clone());
         }
-        let (host, port) = self.node.address_of(key.broker).ok_or(PeerError::NoAddress)?;
-        Ok(slot.insert(self.node.peers.connect(&host, port, key.purpose).await?).clone())
+        Ok(slot.insert(self.node.connect(key.broker, key.purpose).await?).clone())
     }
 
     /// Sends a request once. After a failure, all connections to that broker for the same purpose and API are reopened:
@@ -85,6 +75,7 @@ impl PeerConnections {
         let version = connection.version::<R>(i16::MAX).unwrap_or(*R::VERSIONS.start());
         let response = connection.send_with_version(request, version, timeout).await;
         if response.is_err() {
+            self.node.peers.reachability.on_failure(key.broker);
             self.retain(|other| ConnectionKey { index: key.index, ..*other } != key);
         }
         Ok(response?)

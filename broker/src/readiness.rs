@@ -1,9 +1,9 @@
 //! The readiness check behind `/readyz`. Kubernetes uses it to decide whether another broker may be
 //! disrupted.
 //!
-//! A broker is ready if it is unfenced and in sync for all its partitions. Short lapses are
-//! ignored, because consumers of the check react with a delay anyway. While no controller responds,
-//! the last result stands: a controller outage makes no broker less healthy.
+//! A broker is ready if it is unfenced, not degraded, and in sync for all its partitions. Short lapses
+//! are ignored, because consumers of the check react with a delay anyway. While no controller responds
+//! but some peer does, the last result stands: a controller outage makes no broker less healthy.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -57,9 +57,22 @@ impl Readiness {
             return Err(reason);
         }
         match self.node.lifecycle.phase() {
-            Phase::Ready => self.evaluate(),
+            Phase::Ready => self.check_progress().and_then(|()| self.evaluate()),
             phase @ (Phase::Starting | Phase::Stopping) => Err(phase.to_string()),
         }
+    }
+
+    /// Checks that this broker is neither degraded nor isolated.
+    fn check_progress(&self) -> Result<(), String> {
+        if let Some(reason) = self.membership.status().borrow().degraded {
+            return Err(format!("degraded: {}", reason.description()));
+        }
+        let reaches_nobody =
+            || !self.node.peers.reachability.peers_up().values().any(|is_up| *is_up);
+        if self.membership.lease.is_cut_off(self.node.now()) && reaches_nobody() {
+            return Err("isolated: neither a controller nor any other node responds".to_owned());
+        }
+        Ok(())
     }
 
     /// Checks in the metadata that this broker is unfenced, not blocked by a restore, and in sync.

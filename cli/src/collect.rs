@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crds::Resource;
 use diagnostics::facts::status::gather;
-use diagnostics::facts::{Facts, ResourceFacts, http};
+use diagnostics::facts::{Facts, ResourceFacts, http, listeners};
 
 use crate::failure::Failure;
 use crate::options::{self, ConnectionArgs};
@@ -45,6 +45,7 @@ impl CollectArgs {
         let mut facts = self.query_brokers()?;
         add_resources(&mut facts);
         session::run(async {
+            listeners::try_all(&session::world(), &mut facts).await;
             let pages = http::scrape_all(&session::world(), &mut facts).await;
             Ok((facts, pages))
         })

@@ -95,6 +95,7 @@ impl Samples {
         let previous = latest.take();
         let mut facts = Box::pin(facts::status::gather(admin, Duration::ZERO, |_| {})).await?;
         previous.inspect(|it| facts.compare(it));
+        facts::listeners::try_all(admin.cluster().world(), &mut facts).await;
         facts::http::scrape_all(admin.cluster().world(), &mut facts).await;
         Ok(Rc::clone(latest.insert(Rc::new(facts))))
     }

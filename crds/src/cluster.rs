@@ -622,6 +622,9 @@ pub const RACK_UNKNOWN: &str = "RackUnknown";
 /// Condition: all pods of the console are up to date and ready.
 pub const CONSOLE_READY: &str = "ConsoleReady";
 
+/// Condition: a broker runs but does not work, and the controller has demoted it.
+pub const BROKER_DEGRADED: &str = "BrokerDegraded";
+
 /// Condition: one Kubernetes node runs several of the Cluster's pods, and at least half of them.
 pub const NODE_SHARED: &str = "NodeShared";
 /// Condition: a running node has a volume that would be deleted together with its pod.
@@ -679,6 +682,8 @@ reasons! {
         ConsoleStarting: "Pods of the console are starting.",
         ConsoleDown: "A pod of the console cannot run. The brokers are not affected.",
         ClaimDeleted: "The claim of a running node was deleted. Kubernetes keeps it only as long as the pod.",
+        Demoted: "The disk, a shard or the network of a broker stalls. Other brokers have taken over wherever \
+            they can, and it returns by itself once it is healthy.",
         NotSpread: "One Kubernetes node runs at least half of the brokers or dedicated controllers, \
             so they would fail together.",
         ReclaimPolicyNotSet: "The operator could not give a protected Cluster's volumes the reclaim policy \

@@ -33,7 +33,8 @@ use crate::net::Reply;
 use crate::security::Privilege;
 
 /// The APIs that a client uses to log in.
-const LOGIN: [ApiKey; 3] = [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
+pub(super) const LOGIN: [ApiKey; 3] =
+    [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
 
 /// The private APIs that every listener serves, because the ACLs of topics and groups apply to them.
 const OPEN_TO_CLIENTS: [ApiKey; 4] = [

@@ -1,5 +1,9 @@
-//! Moves a follower's connection to the shard that owns its partitions (ADR 0007).
+//! Decides which thread serves a connection of an internal listener.
 //!
+//! It begins on the control thread, and stays there while it carries only heartbeats and quorum
+//! messages, which must not wait for a disk (ADR 0052). Any other request moves it to a shard.
+//!
+//! A follower's connection moves to the shard that owns its partitions (ADR 0007).
 //! Each shard of a follower has its own connections. If the leader has the same number of shards,
 //! all partitions of such a connection belong to one leader shard. Once the connection is on that
 //! shard, replication sends no messages between shards.
@@ -20,6 +24,15 @@ use crate::net::Placement;
 use crate::security::Session;
 use crate::shard::Shard;
 
+/// The APIs that the control thread serves, after those of the login.
+const CONTROL_PATH: [ApiKey; 5] = [
+    ApiKey::QuorumMessage,
+    ApiKey::FetchMetadata,
+    ApiKey::BrokerRegistration,
+    ApiKey::BrokerHeartbeat,
+    ApiKey::AlterPartition,
+];
+
 /// The connection state that is carried over to the new shard.
 pub(crate) struct DetachedContext {
     apis: Arc<Apis>,
@@ -30,22 +43,19 @@ pub(crate) struct DetachedContext {
 }
 
 impl ConnectionContext {
-    /// Returns a callback that picks the connection's shard at its first Fetch, before it has a
-    /// fetch session. Client connections never move, so that the clients of one busy partition do
-    /// not overload its shard.
-    pub(crate) fn placement(self: &Rc<Self>) -> Option<Placement> {
-        let (current_shard, shards) = (self.shard.replicas.index, self.shard.replicas.router.len());
-        if shards == 1 || !self.is_privileged() {
+    /// Returns a callback that moves the connection off the control thread. A client's goes to
+    /// `default_shard`, so that the clients of one busy partition do not overload its shard.
+    pub(crate) fn placement(&self, default_shard: usize) -> Option<Placement> {
+        if !self.shard.is_on_control_thread() {
             return None;
         }
-        let mut is_new = true;
+        let (shards, is_privileged) = (self.shard.router.len(), self.is_privileged());
         Some(Box::new(move |api, frame| {
-            // Only the first request after ApiVersions can move the connection, because other
-            // requests may leave state on this shard.
-            if api == ApiKey::ApiVersions.number() || !std::mem::take(&mut is_new) {
+            if pipeline::LOGIN.iter().chain(&CONTROL_PATH).any(|it| it.number() == api) {
                 return None;
             }
-            owner(frame, shards).filter(|owner| *owner != current_shard)
+            let owner = if is_privileged { owner(frame, shards) } else { None };
+            Some(owner.unwrap_or(default_shard))
         }))
     }
 

@@ -14,8 +14,8 @@ use world::Clock;
 
 use super::ActiveController;
 use crate::metadata::CommitError;
-use crate::peer::Purpose;
-use crate::peer_connections::{ConnectionKey, PeerConnections, PeerError};
+use crate::peer::{PeerError, Purpose};
+use crate::peer_connections::{ConnectionKey, PeerConnections};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);

@@ -15,7 +15,7 @@ use wire::{DescribeLogDirsRequest, DescribeTrafficRequest, DescribeTrafficRespon
 
 use super::ActiveController;
 use crate::ids::PartitionId;
-use crate::peer::Purpose;
+use crate::peer::{PeerError, Purpose};
 
 /// How long a broker may take to report.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -142,9 +142,8 @@ fn deleted_topics_request(image: &Image) -> Option<DescribeLogDirsRequest> {
 }
 
 async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<Report> {
-    let (host, port) = active.node.address_of(id)?;
     let exchange = async {
-        let connection = active.node.peers.connect(&host, port, Purpose::Controller).await?;
+        let connection = active.node.connect(id, Purpose::Controller).await?;
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
         let mut dirs = connection.send(&request, TIMEOUT).await?;
         if let Some(request) = deleted_topics_request(image) {
@@ -156,7 +155,7 @@ async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<R
         } else {
             DescribeTrafficResponse::default()
         };
-        Ok::<_, client::Error>((dirs, traffic))
+        Ok::<_, PeerError>((dirs, traffic))
     };
     let (dirs, traffic) = match exchange.await {
         Ok(responses) => responses,

@@ -11,6 +11,7 @@ mod deleted_topics;
 mod event_queue;
 mod fenced;
 mod handovers;
+mod health;
 mod leases;
 mod loads;
 mod min_isr;
@@ -34,6 +35,7 @@ use wire::Request;
 
 use self::event_queue::{EventQueue, EventQueueRef};
 use self::fenced::FencedBrokers;
+use self::health::ClusterHealth;
 use self::pending_isr_removals::PendingIsrRemovals;
 use self::sessions::HeartbeatTracker;
 use crate::memory::MetadataBudget;
@@ -45,7 +47,7 @@ pub(crate) use handovers::LocalLeaders;
 pub(crate) use loads::{LocalSizes, measure_loads, measure_space};
 pub(crate) use min_isr::apply_min_isr;
 pub(crate) use requests::{granted_session_timeout, nearly_full_field};
-pub(crate) use sessions::{LocalShards, connection_lost};
+pub(crate) use sessions::connection_lost;
 pub(crate) use stopping_brokers::lease_holder;
 pub(crate) use unclean_recovery::{LocalLogs, elect_unclean};
 pub(crate) use voters::voters;
@@ -69,6 +71,7 @@ pub(crate) struct ActiveController {
     /// The measurement from which the drains last chose their targets.
     drain_space: Mutex<Arc<Capacities>>,
     heartbeats: HeartbeatTracker,
+    health: ClusterHealth,
     /// When the disruption lease expires.
     lease_clock: Mutex<LeaseClock>,
     /// The metadata offset in each broker's last heartbeat.
@@ -99,6 +102,7 @@ impl ActiveController {
             disks: Mutex::new(Disks { ignores_case, ..Disks::default() }),
             drain_space: Mutex::default(),
             heartbeats: HeartbeatTracker::default(),
+            health: ClusterHealth::default(),
             lease_clock: Mutex::default(),
             broker_offsets: Mutex::default(),
             pending_isr_removals: Mutex::default(),
@@ -112,12 +116,23 @@ impl ActiveController {
     pub(crate) fn spawn_tasks(
         self: &Arc<Self>,
         longest_session: impl Fn() -> Duration + 'static,
-        local: impl LocalSizes + LocalLogs + LocalShards + LocalLeaders + Clone + 'static,
+        local: impl LocalSizes + LocalLogs + LocalLeaders + Clone + 'static,
     ) {
         let supervisor = &self.node.supervisor;
         let this = || Arc::clone(self);
-        let expiry = sessions::run_session_expiry(this(), longest_session, local.clone());
+        let expiry = sessions::run_session_expiry(this(), longest_session);
         supervisor.spawn_essential("broker-sessions", expiry);
+        supervisor.spawn_periodic(
+            "health-review",
+            health::REVIEW_INTERVAL,
+            this(),
+            async |active| {
+                health::review(active).await;
+            },
+        );
+        supervisor.spawn_restarting("demotions", this(), async |active| {
+            health::run_demotions(active).await;
+        });
         supervisor.spawn_periodic(
             "deleted-topic-expiry",
             deleted_topics::EXPIRY_INTERVAL,

@@ -1,4 +1,4 @@
-//! Delays the ISR removal of a replica that is stopping or being reassigned away, until its
+//! Delays the ISR removal of a replica that is stopping, degraded or being reassigned away, until its
 //! broker's heartbeats show that it knows the new leader.
 //! [`engine::metadata::ReplicationControl::pending_isr_removals`] lists the removals that are due.
 
@@ -45,7 +45,7 @@ impl PendingIsrRemovals {
             .collect();
     }
 
-    /// Whether a broker is stopping or a replica is being reassigned. Unlike computing the
+    /// Whether a broker is stopping or degraded, or a replica is being reassigned. Unlike computing the
     /// removals, this visits only changed topics.
     fn may_have_removals(&mut self, image: &Image) -> bool {
         for change in image.changed_topics(&self.image) {
@@ -112,6 +112,13 @@ pub(super) async fn remove_from_isr(active: Arc<ActiveController>, broker: Broke
             "cannot remove the stopping broker from the ISR; will retry on its next heartbeat"
         );
     }
+}
+
+/// Returns the metadata offset that a broker has to confirm for all its pending removals.
+pub(super) fn required_offset(active: &ActiveController, broker: BrokerId) -> u64 {
+    let pending = active.pending_isr_removals.lock().unwrap_or_else(PoisonError::into_inner);
+    let own = pending.due_since.iter().filter(|(it, _)| it.broker == broker);
+    own.map(|(_, since)| *since).max().unwrap_or(0)
 }
 
 /// Records the removals that have become due, for the next heartbeat.

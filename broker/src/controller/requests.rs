@@ -11,6 +11,7 @@ use engine::metadata::{
 };
 use engine::{BrokerId, LeaderEpoch};
 use wire::alter_partition::response::{PartitionData, TopicData};
+use wire::private::health::{Demotion, HealthReport};
 use wire::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
     AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
@@ -20,7 +21,7 @@ use wire::{
 use world::tasks::spawn_local;
 
 use super::sessions::record_event;
-use super::{ActiveController, ControllerRequest, fenced, pending_isr_removals};
+use super::{ActiveController, ControllerRequest, fenced, health, pending_isr_removals};
 use crate::errors::KafkaCode;
 
 impl ControllerRequest for BrokerRegistrationRequest {
@@ -74,7 +75,10 @@ impl ControllerRequest for BrokerRegistrationRequest {
         match outcome.await {
             Ok(Ok(broker_epoch)) => {
                 record_event(active, Event::Contact { id, epoch: broker_epoch });
-                BrokerRegistrationResponse { broker_epoch, ..Default::default() }
+                let mut response =
+                    BrokerRegistrationResponse { broker_epoch, ..Default::default() };
+                add_cluster_time(active, &mut response.unknown);
+                response
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "broker registration rejected");
@@ -112,6 +116,9 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         let pending = is_registered.then(|| InFlightHeartbeat::begin(active, id, epoch));
         if is_registered {
             active.set_nearly_full(id, self.unknown.has(Tag::NearlyFull));
+            if let Some(report) = HealthReport::of(&self.unknown) {
+                health::on_report(active, id, epoch, report);
+            }
             let removal =
                 pending_isr_removals::remove_from_isr(Arc::clone(active), id, applied_version);
             // A stopping broker's response must reflect the removals. Other brokers do not wait,
@@ -151,7 +158,7 @@ impl ControllerRequest for BrokerHeartbeatRequest {
                     is_caught_up,
                     is_fenced: reply.is_fenced,
                     should_shut_down: reply.should_shut_down,
-                    unknown: session_field(active),
+                    unknown: heartbeat_fields(active, id, epoch),
                     ..Default::default()
                 }
             }
@@ -170,11 +177,23 @@ pub(crate) fn nearly_full_field(is_nearly_full: bool) -> TaggedFields {
     fields
 }
 
-fn session_field(active: &ActiveController) -> TaggedFields {
+/// Returns the tagged fields of a heartbeat's response, in the order of their numbers.
+fn heartbeat_fields(active: &ActiveController, id: BrokerId, epoch: i64) -> TaggedFields {
     let timeout_ms = active.node.state().settings.broker.broker_session_timeout_ms;
     let mut fields = TaggedFields::EMPTY;
     fields.add(Tag::SessionTimeout, Bytes::copy_from_slice(&timeout_ms.to_be_bytes()));
+    if let Some(reason) = active.degraded_reason(id, epoch) {
+        let required_offset = pending_isr_removals::required_offset(active, id);
+        Demotion { reason, required_offset }.add_to(&mut fields);
+    }
+    add_cluster_time(active, &mut fields);
     fields
+}
+
+fn add_cluster_time(active: &ActiveController, fields: &mut TaggedFields) {
+    if let Some(wall_ms) = health::cluster_wall_ms(active) {
+        fields.add(Tag::ClusterTime, Bytes::copy_from_slice(&wall_ms.to_be_bytes()));
+    }
 }
 
 /// Returns the session timeout that a heartbeat response grants, or `None` if the controller runs

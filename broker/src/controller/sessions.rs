@@ -4,14 +4,15 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use engine::BrokerId;
 use engine::broker_sessions::{BrokerSessions, Effect, Event, SessionConfig};
 use engine::metadata::Decision;
+use engine::{BrokerId, Now};
 use futures_util::future::join_all;
 use tokio::sync::Notify;
 use world::tasks::spawn_local;
 
 use super::ActiveController;
+use crate::quorum::VoterProgress;
 
 /// The delay after a failed attempt to fence a broker.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -23,12 +24,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// If the expiry check runs later than this after a session's deadline, this node counts as having
 /// stalled.
 const STALL_MIN: Duration = Duration::from_millis(100);
-
-/// The shards that read the heartbeats of other brokers.
-pub(crate) trait LocalShards {
-    /// Returns once every shard has polled its sockets.
-    async fn poll_sockets(&self);
-}
+/// A node steps down at most this often because it hears no voter. If its successors hear none
+/// either, the voters are at fault and have to be fenced.
+const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The sessions of the brokers that send heartbeats to this node. Any thread may update it.
 #[derive(Default)]
@@ -61,11 +59,11 @@ fn step(active: &ActiveController, event: Event) -> Vec<Effect> {
 pub(crate) async fn run_session_expiry(
     active: Arc<ActiveController>,
     longest_session: impl Fn() -> Duration,
-    shards: impl LocalShards,
 ) {
     let clock = Arc::clone(&active.node.world.clock);
     let mut leaderships = active.node.leaderships();
     let mut active_term = None;
+    let mut next_step_down_at = Duration::ZERO;
     loop {
         let term = leaderships.borrow_and_update().active_term();
         if term != active_term {
@@ -80,18 +78,36 @@ pub(crate) async fn run_session_expiry(
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
             () = clock.sleep_until(deadline.unwrap_or(Duration::MAX)), if deadline.is_some() => {
-                // Heartbeats may be waiting for a shard that is busy.
-                shards.poll_sockets().await;
+                // This thread may have heartbeats to read.
+                tokio::task::yield_now().await;
                 if deadline.is_some_and(|it| clock.tick() > it + STALL_MIN) {
                     let _ = step(&active, Event::Stalled);
                 }
-                if !fence_expired(&active, active_term.unwrap_or_default()).await {
+                if clock.tick() >= next_step_down_at && hears_no_voter(&active).await {
+                    next_step_down_at = clock.tick() + STEP_DOWN_INTERVAL;
+                    active.quorum.step_down("the other voters cannot reach it").await;
+                } else if !fence_expired(&active, active_term.unwrap_or_default()).await {
                     clock.sleep(RETRY_BACKOFF).await;
                 }
             }
             () = active.heartbeats.changed.notified() => {}
         }
     }
+}
+
+/// Whether the heartbeats of all other voters are overdue, although those answer this node's own
+/// messages. Its port is then closed to them, and fencing them would stop the cluster.
+async fn hears_no_voter(active: &ActiveController) -> bool {
+    let Some(progress) = active.quorum.progress().await else { return false };
+    let (state, now) = (active.node.state(), active.node.now());
+    let half_session = session_config(active).timeout / 2;
+    let soon = Now { tick: now.after(half_session), ..now };
+    let answers = |it: &&VoterProgress| it.since_last_ack.is_some_and(|ago| ago < half_session);
+    let others = progress.voters.iter().filter(|it| it.id != active.node.id).filter(answers);
+    let unfenced = others.filter(|it| state.image.is_running(it.id));
+    let sessions = active.heartbeats.sessions();
+    let are_heard: Vec<bool> = unfenced.map(|it| sessions.is_alive(it.id, soon)).collect();
+    are_heard.len() > 1 && !are_heard.contains(&true)
 }
 
 /// Discards what was recorded before this node became the active controller, and gives every

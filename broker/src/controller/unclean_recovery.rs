@@ -224,8 +224,7 @@ async fn request_logs(
         if broker == active.node.id {
             return Some(local.describe_logs(request).await);
         }
-        let (host, port) = active.node.address_of(broker)?;
-        let connection = active.node.peers.connect(&host, port, Purpose::Controller).await.ok()?;
+        let connection = active.node.connect(broker, Purpose::Controller).await.ok()?;
         // Use a fixed version, because inter-broker APIs are not advertised in ApiVersions.
         connection.send_with_version(request, 0, REQUEST_TIMEOUT).await.ok()
     };

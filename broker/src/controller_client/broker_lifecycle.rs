@@ -1,8 +1,7 @@
 //! Registers this broker with the controller and sends its heartbeats.
 //!
-//! Heartbeat responses also renew the leader lease: the period in which the controller cannot have
-//! fenced this broker. Once the lease expires, another broker may have taken over, so this one
-//! rejects writes.
+//! Heartbeats carry this broker's health report. Their responses renew the [`LeaderLease`], and bring
+//! the cluster's time and any demotion.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,17 +9,19 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::Now;
 use engine::metadata::SupportedFeature;
 use error_report::ErrorReport;
 use tokio::sync::Notify;
 use wire::broker_registration::request as registration;
+use wire::private::health::{DegradedReason, Demotion};
 use wire::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ErrorCode, Str,
-    Uuid,
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ErrorCode, Reader,
+    Str, Tag, TaggedFields, Uuid,
 };
-use world::watch;
+use world::tasks::blocking;
+use world::{Pool, watch};
 
+use super::leader_lease::{LeaderLease, millis};
 use super::{ChannelError, ControllerChannel};
 use crate::controller::{granted_session_timeout, nearly_full_field};
 use crate::log_manager::DiskFailure;
@@ -41,8 +42,7 @@ pub(crate) struct BrokerLifecycle {
     epoch: AtomicI64,
     /// Whether the disk is too full for new partitions.
     is_nearly_full: AtomicBool,
-    /// The end of the leader lease from the last acknowledged heartbeat, in monotonic milliseconds.
-    lease_until_ms: AtomicU64,
+    pub(crate) lease: LeaderLease,
     /// The time until which the controller's last response is valid, in monotonic milliseconds.
     contact_until_ms: AtomicU64,
     /// The longest session timeout that a controller granted recently, and when that grant ends.
@@ -62,16 +62,18 @@ pub(crate) struct BrokerStatus {
     /// Whether the controlled shutdown is complete: no partition needs this broker as its leader or
     /// waits for it.
     pub(crate) may_stop: bool,
+    /// Why the controller has demoted the broker, if it has.
+    pub(crate) degraded: Option<DegradedReason>,
 }
 
 impl BrokerLifecycle {
     pub(crate) fn new(node: Arc<Node>, incarnation: Uuid) -> Self {
         Self {
+            lease: LeaderLease::new(Arc::clone(&node)),
             node,
             incarnation,
             epoch: AtomicI64::new(-1),
             is_nearly_full: AtomicBool::new(false),
-            lease_until_ms: AtomicU64::new(0),
             contact_until_ms: AtomicU64::new(0),
             longest_session: Mutex::default(),
             is_ready_to_unfence: AtomicBool::new(false),
@@ -101,12 +103,6 @@ impl BrokerLifecycle {
     /// Returns the broker epoch, or -1 before registration.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch.load(Ordering::Acquire)
-    }
-
-    /// Whether the leader lease is valid, which means that the controller cannot have fenced this
-    /// broker yet.
-    pub(crate) fn may_lead(&self, now: Now) -> bool {
-        millis(now.tick) < self.lease_until_ms.load(Ordering::Acquire)
     }
 
     /// Whether the controller has responded recently, even if it reported this broker as fenced.
@@ -146,18 +142,39 @@ impl BrokerLifecycle {
     /// Applies a heartbeat response that is valid up to `until`, even if the previous one was valid
     /// for longer.
     fn on_heartbeat_response(&self, response: &BrokerHeartbeatResponse, until: Duration) {
+        let demotion = Demotion::of(&response.unknown);
+        if demotion.is_some_and(|it| self.lease.require_offset(it.required_offset)) {
+            // Other brokers' writes wait until the controller learns of that.
+            self.heartbeat_now.notify_one();
+        }
         if !response.is_fenced {
-            self.lease_until_ms.store(millis(until), Ordering::Release);
+            self.lease.renew(until);
         }
         self.contact_until_ms.store(millis(until), Ordering::Release);
-        let latest =
-            BrokerStatus { is_unfenced: !response.is_fenced, may_stop: response.should_shut_down };
+        let latest = BrokerStatus {
+            is_unfenced: !response.is_fenced,
+            may_stop: response.should_shut_down,
+            degraded: demotion.map(|it| it.reason),
+        };
+        let was_degraded = self.status.borrow().degraded;
+        match latest.degraded {
+            degraded if degraded == was_degraded => {}
+            Some(reason) => tracing::warn!("this node is degraded: {}", reason.description()),
+            None => tracing::info!("this node is no longer degraded"),
+        }
         self.status.send_if_modified(|status| std::mem::replace(status, latest) != latest);
     }
-}
 
-fn millis(tick: Duration) -> u64 {
-    u64::try_from(tick.as_millis()).unwrap_or(u64::MAX)
+    /// Takes the cluster's time from the response to a request that was sent at `sent_at`.
+    fn on_cluster_time(&self, fields: &TaggedFields, sent_at: Duration) {
+        let clock = &self.node.health.clock;
+        let is_prompt = self.node.world.clock.tick() < sent_at + REQUEST_TIMEOUT;
+        match fields.read(Tag::ClusterTime, Reader::i64) {
+            Ok(Some(wall_ms)) if is_prompt => clock.set_cluster_time(Some(wall_ms)),
+            _ if self.node.state().image.brokers().count() == 1 => clock.set_cluster_time(None),
+            _ => {}
+        }
+    }
 }
 
 /// The details that a broker sends when it registers.
@@ -178,9 +195,11 @@ pub(crate) async fn register(
 ) -> i64 {
     let mut last_error_code = None;
     loop {
+        let sent_at = lifecycle.node.world.clock.tick();
         match channel.send(registration_request(lifecycle, info), REQUEST_TIMEOUT).await {
             Ok(response) if response.error_code == 0 => {
                 lifecycle.epoch.store(response.broker_epoch, Ordering::Release);
+                lifecycle.on_cluster_time(&response.unknown, sent_at);
                 lifecycle.node.lifecycle.not_ready.clear();
                 return response.broker_epoch;
             }
@@ -290,6 +309,7 @@ pub(crate) async fn run_heartbeats(
                 // Count from when the request was sent, because the controller starts counting
                 // later.
                 lifecycle.session_granted(session, sent_at);
+                lifecycle.on_cluster_time(&response.unknown, sent_at);
                 lifecycle.on_heartbeat_response(&response, sent_at + session);
                 if response.is_fenced {
                     clock.sleep(RETRY_BACKOFF).await;
@@ -329,17 +349,18 @@ async fn register_again(
     info: &mut RegistrationInfo,
     data_dir: &Path,
 ) -> io::Result<()> {
-    let disk = &*lifecycle.node.world.disk;
+    let world = &lifecycle.node.world;
     // The logs are open, so they are complete as of this process's last epoch.
     info.previous_epoch = lifecycle.epoch();
-    previous_broker_epoch::write_pending(
-        disk,
-        data_dir,
-        info.previous_epoch,
-        lifecycle.incarnation,
-    )?;
+    let (previous_epoch, incarnation) = (info.previous_epoch, lifecycle.incarnation);
+    let (disk, dir) = (Arc::clone(&world.disk), data_dir.to_owned());
+    let write =
+        move || previous_broker_epoch::write_pending(&*disk, &dir, previous_epoch, incarnation);
+    blocking(&*world.tasks, Pool::Flush, write).await?;
     let epoch = register(lifecycle, channel, info).await;
-    previous_broker_epoch::write_registered(disk, data_dir, epoch)
+    let (disk, dir) = (Arc::clone(&world.disk), data_dir.to_owned());
+    let write = move || previous_broker_epoch::write_registered(&*disk, &dir, epoch);
+    blocking(&*world.tasks, Pool::Flush, write).await
 }
 
 async fn send_heartbeat(
@@ -347,22 +368,22 @@ async fn send_heartbeat(
     channel: &ControllerChannel,
 ) -> Result<BrokerHeartbeatResponse, ChannelError> {
     let state = lifecycle.node.state();
-    // Report only metadata that every shard has applied, because newer metadata may change
-    // leadership.
-    let version = lifecycle.node.applied.lowest();
+    let version = lifecycle.lease.acting_offset();
     let epoch = lifecycle.epoch();
     let is_ready_to_unfence = lifecycle.is_ready_to_unfence.load(Ordering::Acquire);
     // Stay fenced until the local image has this registration. Before that, the image describes a
     // previous process.
     let is_registration_applied =
         state.image.broker(lifecycle.node.id).is_some_and(|broker| broker.epoch == epoch);
+    let mut unknown = nearly_full_field(lifecycle.is_nearly_full.load(Ordering::Relaxed));
+    lifecycle.node.health_report().add_to(&mut unknown);
     let request = BrokerHeartbeatRequest {
         broker_id: lifecycle.node.id.0,
         broker_epoch: epoch,
         current_metadata_offset: i64::try_from(version).unwrap_or(i64::MAX),
         want_fence: !(is_ready_to_unfence && is_registration_applied),
         want_shut_down: lifecycle.is_shutting_down(),
-        unknown: nearly_full_field(lifecycle.is_nearly_full.load(Ordering::Relaxed)),
+        unknown,
         ..Default::default()
     };
     channel.send(request, REQUEST_TIMEOUT).await

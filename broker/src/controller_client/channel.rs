@@ -9,8 +9,8 @@ use wire::Request;
 use world::watch;
 
 use crate::controller::{ActiveController, ControllerRequest};
-use crate::peer::Purpose;
-use crate::peer_connections::{ConnectionKey, PeerConnections, PeerError};
+use crate::peer::{PeerError, Purpose};
+use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::quorum::Leadership;
 
 /// The reason why a request got no response.

@@ -4,6 +4,7 @@
 mod broker_lifecycle;
 mod channel;
 mod controlled_shutdown;
+mod leader_lease;
 mod metadata_barrier;
 mod producer_ids;
 mod topic_creation;

@@ -148,7 +148,11 @@ impl<S: CoordinatorShard> Coordinator<S> {
         let runtime = runtime.ok_or(Unavailable::NotCoordinator)?;
         // A leader whose lease has expired may have been replaced, so its state may be stale.
         if !partition.borrow().is_leader()
-            || !self.replicas.membership.may_lead(self.replicas.now())
+            || !self
+                .replicas
+                .membership
+                .lease
+                .covers(partition.borrow().assignment(), self.replicas.now())
         {
             runtime.pause_timers(self.replicas.now());
             return Err(Unavailable::NotCoordinator);

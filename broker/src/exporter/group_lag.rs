@@ -24,7 +24,7 @@ use super::Exporter;
 use super::lag_refresh_schedule::LagRefreshSchedule;
 use super::queue_jobs::{self, QueueJobs};
 use crate::metrics::OTHERS;
-use crate::peer::Purpose;
+use crate::peer::{PeerError, Purpose};
 
 /// Measurements older than this are not reported.
 const AGE_MAX: Duration = Duration::from_secs(120);
@@ -230,9 +230,8 @@ impl LeaderOffsets {
         exporter: &Exporter,
         leader: BrokerId,
         positions: &[&Position],
-    ) -> Result<(), client::Error> {
-        let Some((host, port)) = exporter.node.address_of(leader) else { return Ok(()) };
-        let connection = exporter.node.peers.connect(&host, port, Purpose::GroupLag).await?;
+    ) -> Result<(), PeerError> {
+        let connection = exporter.node.connect(leader, Purpose::GroupLag).await?;
         let partitions: BTreeSet<_> = positions.iter().map(|it| it.partition.clone()).collect();
         for chunk in Vec::from_iter(partitions).chunks(PARTITIONS_PER_REQUEST) {
             let starts = list_offsets(&connection, chunk, EARLIEST).await?;

@@ -16,6 +16,7 @@ use collectors::{Chapter, Program};
 
 use crate::api::Apis;
 use crate::controller::ActiveController;
+use crate::controller_client::BrokerLifecycle;
 use crate::log_manager::LogManager;
 use crate::memory::{MemoryBudget, MemoryPool};
 use crate::metrics::Metrics;
@@ -37,6 +38,7 @@ pub(crate) struct Exporter {
     pub(crate) node: Arc<Node>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) apis: Arc<Apis>,
+    pub(crate) membership: Arc<BrokerLifecycle>,
     pub(crate) controller: Arc<ActiveController>,
     pub(crate) logs: Arc<LogManager>,
     pub(crate) tiers: Arc<TieredStorage>,

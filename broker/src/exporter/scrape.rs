@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::Now;
 use engine::metadata::PartitionHealth;
@@ -19,6 +20,10 @@ use crate::metrics::{Metrics, OTHERS};
 use crate::quorum::Progress;
 use crate::share::ShareStats;
 
+/// How long a scrape waits for the shards and the disk. It leaves out what they have not reported by
+/// then, because the other metrics are needed most while one of them hangs.
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A snapshot of the values that one scrape reports.
 pub(super) struct Scrape {
     /// The source of values that can be read synchronously.
@@ -29,7 +34,8 @@ pub(super) struct Scrape {
     pub(super) is_controller: bool,
     pub(super) health: PartitionHealth,
     pub(super) quorum: Option<Progress>,
-    pub(super) logs: PartitionStats,
+    /// `None` if a shard has not responded.
+    pub(super) logs: Option<PartitionStats>,
     pub(super) topics: Vec<TopicStats>,
     pub(super) share: BTreeMap<Arc<str>, ShareStats>,
     pub(super) groups: Option<Arc<GroupLag>>,
@@ -47,7 +53,7 @@ pub(super) struct TopicStats {
     pub(super) sent_bytes: u64,
     pub(super) sent_records: u64,
     /// Totals over the partitions that this broker leads.
-    pub(super) logs: LogTotals,
+    pub(super) logs: Option<LogTotals>,
 }
 
 /// Renders `/metrics` for one request at a time, which bounds the memory to one page.
@@ -63,23 +69,24 @@ pub(crate) async fn serve_scrapes(
 }
 
 impl Scrape {
+    /// Returns each topic's name with the totals of its logs, if those are known.
+    pub(super) fn topic_logs(&self) -> impl Iterator<Item = (&str, LogTotals)> {
+        self.topics.iter().filter_map(|topic| Some((&*topic.name, topic.logs?)))
+    }
+
     async fn collect(exporter: &Arc<Exporter>) -> Self {
-        let mut logs = PartitionStats::default();
-        for index in 0..exporter.shards.len() {
-            // A stopped shard has no partitions.
-            let shard_stats = exporter
-                .shards
-                .shard(index)
-                .call(|shard| PartitionStats::collect(&shard.replicas))
-                .await;
-            logs.add(shard_stats.unwrap_or_default());
-        }
-        let (disk, tasks) =
-            (Arc::clone(&exporter.node.world.disk), Arc::clone(&exporter.node.world.tasks));
+        let world = &exporter.node.world;
+        let (disk, tasks) = (Arc::clone(&world.disk), Arc::clone(&world.tasks));
         let log_dir = exporter.logs.log_dir.path().to_owned();
-        let read_usage = move || (disk.space(&log_dir).ok(), tasks.usage());
-        let (space, usage) = blocking(&*exporter.node.world.tasks, Pool::Read, read_usage).await;
-        let share = share_groups(exporter).await;
+        let space = blocking(&*world.tasks, Pool::Read, move || disk.space(&log_dir).ok());
+        let usage = blocking(&*world.tasks, Pool::Codecs, move || tasks.usage());
+        let (logs, share, space, usage) = tokio::join!(
+            biased;
+            world.clock.timeout(COLLECT_TIMEOUT, partition_stats(exporter)),
+            world.clock.timeout(COLLECT_TIMEOUT, share_groups(exporter)),
+            world.clock.timeout(COLLECT_TIMEOUT, space),
+            world.clock.timeout(COLLECT_TIMEOUT, usage),
+        );
         let quorum = exporter.controller.quorum.progress().await;
         let (state, now) = (exporter.node.state(), exporter.node.now());
         let controller = state.controller();
@@ -90,32 +97,44 @@ impl Scrape {
             is_controller: exporter.node.leadership().is_active,
             health,
             quorum,
-            share,
-            topics: topics(&exporter.metrics, &logs),
+            share: share.unwrap_or_default(),
+            topics: topics(&exporter.metrics, logs.as_ref()),
             logs,
             groups: exporter.group_lag.on_scrape(now.tick),
             mirrors: exporter.mirrors.describe(&exporter.node, None, false),
-            space,
-            usage,
+            space: space.flatten(),
+            usage: usage.flatten(),
             exporter: Arc::clone(exporter),
             state,
         }
     }
 }
 
-fn topics(metrics: &Metrics, logs: &PartitionStats) -> Vec<TopicStats> {
+async fn partition_stats(exporter: &Exporter) -> PartitionStats {
+    let mut logs = PartitionStats::default();
+    for index in 0..exporter.shards.len() {
+        let shard = exporter.shards.shard(index);
+        // A stopped shard has no partitions.
+        logs.add(
+            shard.call(|shard| PartitionStats::collect(&shard.replicas)).await.unwrap_or_default(),
+        );
+    }
+    logs
+}
+
+fn topics(metrics: &Metrics, logs: Option<&PartitionStats>) -> Vec<TopicStats> {
     let topics = metrics.topics.all().into_iter().map(|(name, slot)| TopicStats {
         name,
         received_bytes: metrics.sum(|shard| shard.topic(slot).received_bytes.get()),
         received_records: metrics.sum(|shard| shard.topic(slot).received_records.get()),
         sent_bytes: metrics.sum(|shard| shard.topic(slot).sent_bytes.get()),
         sent_records: metrics.sum(|shard| shard.topic(slot).sent_records.get()),
-        logs: logs.topics.get(&slot).copied().unwrap_or_default(),
+        logs: logs.map(|it| it.topics.get(&slot).copied().unwrap_or_default()),
     });
     let should_report = |topic: &TopicStats| {
         *topic.name != *OTHERS
             || topic.received_bytes + topic.sent_bytes > 0
-            || topic.logs.segments > 0
+            || topic.logs.is_some_and(|it| it.segments > 0)
     };
     topics.filter(should_report).collect()
 }

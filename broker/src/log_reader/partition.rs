@@ -10,8 +10,8 @@ use wire::ErrorCode;
 
 use super::local::ShardRead;
 use super::reader::{
-    Reader, check_epoch, check_follower_read, check_leader_read, is_readable_follower,
-    preferred_read_replica,
+    Reader, check_epoch, check_follower_read, check_leader_read, check_replica_read,
+    is_readable_follower, preferred_read_replica,
 };
 use super::{LogReadResult, PartitionRead};
 use crate::metrics::ReadOrigin;
@@ -108,6 +108,9 @@ impl<'a> LocalRead<'a> {
             Reader::Loader { .. } if !partition.is_leader() => Some(ErrorCode::NotLeaderOrFollower),
             Reader::Loader { leader_epoch, .. } => {
                 check_epoch(leader_epoch, partition.leader_epoch())
+            }
+            Reader::Replica { id, .. } => {
+                check_replica_read(self.replicas, partition, id, current_epoch)
             }
             _ if self.is_follower_read => {
                 check_follower_read(self.replicas, partition, current_epoch)
@@ -212,7 +215,8 @@ impl<'a> LocalRead<'a> {
         // A follower that is out of disk space requests zero bytes. If it joined the ISR, producers
         // would wait for it in vain.
         if is_in_sync || params.max_bytes > 0 {
-            let may_join = is_in_sync || self.replicas.node.state().image.is_active(id);
+            let may_join =
+                is_in_sync || self.partition.may_join_isr(id, &self.replicas.node.state().image);
             self.partition.on_follower_fetch((id, epoch), params, may_join, self.replicas.now());
         }
         // This request may have advanced the high watermark. Reporting it now saves the follower a

@@ -98,8 +98,23 @@ pub(crate) fn check_leader_read(
 ) -> Option<ErrorCode> {
     let epoch = partition.leader_epoch();
     check_epoch(request_epoch, epoch).or_else(|| {
-        let is_leader = partition.is_leader() && replicas.membership.may_lead(replicas.now());
-        (!is_leader).then_some(ErrorCode::NotLeaderOrFollower)
+        let is_current = replicas.membership.lease.covers(partition.assignment(), replicas.now());
+        (!partition.is_leader() || !is_current).then_some(ErrorCode::NotLeaderOrFollower)
+    })
+}
+
+/// Like [`check_leader_read`], for a follower. Without a controller, it does not wait for the others
+/// to confirm this leader.
+pub(super) fn check_replica_read(
+    replicas: &ReplicaManager,
+    partition: &Partition,
+    follower: BrokerId,
+    request_epoch: i32,
+) -> Option<ErrorCode> {
+    let (lease, now) = (&replicas.membership.lease, replicas.now());
+    check_epoch(request_epoch, partition.leader_epoch()).or_else(|| {
+        let is_current = lease.is_valid(now) || lease.is_confirmed_by(follower, now);
+        (!partition.is_leader() || !is_current).then_some(ErrorCode::NotLeaderOrFollower)
     })
 }
 
@@ -112,7 +127,7 @@ pub(crate) fn check_follower_read(
     // A broker without a controller session may be unaware that it lags. Check this before the
     // epoch: after `UNKNOWN_LEADER_EPOCH`, the Java consumer would stay with this broker for
     // minutes, retrying without delay.
-    if !replicas.membership.may_lead(replicas.now()) {
+    if !replicas.membership.lease.is_valid(replicas.now()) {
         return Some(ErrorCode::NotLeaderOrFollower);
     }
     check_epoch(request_epoch, partition.leader_epoch())
@@ -126,6 +141,10 @@ pub(crate) fn preferred_read_replica(
     reader: &Reader,
 ) -> Option<BrokerId> {
     let rack = reader.rack().filter(|rack| !rack.is_empty())?;
+    // Followers serve no consumers without a controller.
+    if !replicas.membership.lease.is_valid(replicas.now()) {
+        return None;
+    }
     let state = replicas.node.state();
     let rack_of = |id: BrokerId| state.image.broker(id)?.rack.as_deref();
     partition.preferred_read_replica(rack, params.fetch_offset, rack_of)

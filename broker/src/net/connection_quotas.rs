@@ -40,10 +40,12 @@ pub(crate) enum RejectReason {
     Authentication,
     /// The client did not complete TLS and SASL in time.
     LoginTimeout,
+    /// The broker is degraded, and a shard is blocked.
+    Degraded,
 }
 
 impl RejectReason {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::MaxConnections,
         Self::MaxConnectionsPerIp,
         Self::BadFrame,
@@ -53,6 +55,7 @@ impl RejectReason {
         Self::Rate,
         Self::Authentication,
         Self::LoginTimeout,
+        Self::Degraded,
     ];
 
     /// Returns the metric label value.
@@ -67,6 +70,7 @@ impl RejectReason {
             Self::Rate => "connection_rate",
             Self::Authentication => "authentication",
             Self::LoginTimeout => "login_timeout",
+            Self::Degraded => "degraded",
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::Durability;
 use engine::fetch_session::PartitionFetch;
+use engine::metadata::Image;
 use engine::replication::leader::{self, IsrProposal};
 use engine::replication::replica_selector::select_read_replica;
 use engine::replication::traffic::TrafficMeter;
@@ -71,6 +72,11 @@ impl Partition {
             }
             self.maybe_advance_high_watermark();
         }
+    }
+
+    /// Whether the controller would accept a follower into the ISR.
+    pub(crate) fn may_join_isr(&self, follower: BrokerId, image: &Image) -> bool {
+        image.may_join_isr(follower, self.assignment(), self.settings.min_isr())
     }
 
     /// Begins or continues a handover, and returns whether the controller may elect `successor`.
@@ -174,12 +180,14 @@ impl Partition {
         &mut self,
         now: Now,
         lag_max: Duration,
-        may_join: &dyn Fn(BrokerId) -> bool,
+        image: &Image,
     ) -> Option<IsrProposal> {
         let end = self.log.state().end();
         let progress = self.role.progress_mut()?;
         let was_waiting = progress.has_joining_follower();
-        let proposal = progress.propose_isr(end, now, lag_max, may_join);
+        let settings = &self.settings;
+        let may_join = |id| image.may_join_isr(id, &settings.partition_state, settings.min_isr());
+        let proposal = progress.propose_isr(end, now, lag_max, &may_join);
         if progress.expire_handover(now) || (was_waiting && !progress.has_joining_follower()) {
             // A successor or a joining follower no longer holds back acknowledgements.
             self.maybe_advance_high_watermark();

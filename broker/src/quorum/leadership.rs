@@ -13,7 +13,7 @@ use world::watch;
 
 use super::proposal::Types;
 use super::transport::broker_id_of;
-use super::{Core, ELECTION_TIMEOUT_MS};
+use super::{Core, ELECTION_TIMEOUT_MS, LEADER_CONTACT_TIMEOUT};
 
 /// How often to check whether contact with the leader has timed out.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -124,12 +124,29 @@ pub(super) fn is_acked_within(core: &Core, window: Duration) -> bool {
         && (is_only_voter || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < window))
 }
 
-/// Returns the most up-to-date other voter, if this node is the leader and holds the lease.
+/// Returns the other voters that answer this leader and are not degraded.
+fn healthy_followers(core: &Core) -> BTreeSet<BrokerId> {
+    let state = core.publisher.latest();
+    let is_healthy = |voter: &VoterProgress| {
+        voter.id != core.identity.node
+            && voter.since_last_ack.is_some_and(|ago| ago < LEADER_CONTACT_TIMEOUT)
+            && state.image.degradation(voter.id).is_none()
+    };
+    progress(core).voters.into_iter().filter(is_healthy).map(|voter| voter.id).collect()
+}
+
+/// Whether this node leads, and healthy voters are a majority without it.
+pub(super) fn is_replaceable(core: &Core) -> bool {
+    has_leader_lease(core) && healthy_followers(core).len() > progress(core).voters.len() / 2
+}
+
+/// Returns the most up-to-date other voter, preferably a healthy one, if this node is the leader and holds the lease.
 pub(super) fn successor(core: &Core) -> Option<u64> {
     // No successor can be elected without a majority.
     if !has_leader_lease(core) {
         return None;
     }
+    let healthy = healthy_followers(core);
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
     let local_id = core.identity.id();
@@ -139,7 +156,9 @@ pub(super) fn successor(core: &Core) -> Option<u64> {
     let voters = metrics.membership_config.voter_ids().filter(|id| *id != local_id);
     let matched =
         |id: &u64| metrics.replication.as_ref().and_then(|replication| *replication.get(id)?);
-    voters.max_by_key(|id| (matched(id), std::cmp::Reverse(*id)))
+    voters.max_by_key(|id| {
+        (healthy.contains(&broker_id_of(*id)), matched(id), std::cmp::Reverse(*id))
+    })
 }
 
 /// One voter's view of the replication progress. Offsets are log indexes, one past the last entry.

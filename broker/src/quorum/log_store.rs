@@ -39,7 +39,6 @@ const RESERVE_BYTES: u64 = 1 << 20;
 pub(crate) struct LogStore(Rc<Inner>);
 
 struct Inner {
-    world: World,
     dir: PathBuf,
     state: RefCell<State>,
     /// Held during disk operations, to serialize them.
@@ -158,8 +157,8 @@ impl LogStore {
             failure: None,
         };
         let (dir, state) = (dir.to_owned(), RefCell::new(state));
-        let (io_lock, writer) = (Mutex::default(), DiskWriter::new(world.clone()));
-        Ok(Self(Rc::new(Inner { world, dir, state, io_lock, writer, marker, supervisor })))
+        let (io_lock, writer) = (Mutex::default(), DiskWriter::new(world));
+        Ok(Self(Rc::new(Inner { dir, state, io_lock, writer, marker, supervisor })))
     }
 
     /// Whether this node has never voted or stored an entry.
@@ -372,7 +371,8 @@ impl RaftLogStorage<Types> for LogStore {
             entries.insert(*index, StoredEntry { entry: stored.entry.clone(), position });
         }
         let (path, end) = (self.0.dir.join(FileKind::Log.name()), bytes.len() as u64);
-        let space = self.0.world.disk.space(&self.0.dir);
+        let dir = self.0.dir.clone();
+        let space = self.0.writer.run(move |disk| disk.space(&dir)).await;
         let has_space = space.is_ok_and(|space| space.available > end + 2 * RESERVE_BYTES);
         // Without space, purge only in memory. If no entries remain, the file must be rewritten
         // anyway, because the next entry may not follow its last one.

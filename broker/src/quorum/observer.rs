@@ -1,5 +1,5 @@
 //! Follows the metadata with `FetchMetadata` on a node that no leader replicates to: a non-voter,
-//! or a voter whose disk is too full to append. It fetches from the leader, or from any node that
+//! or a voter whose disk is full or hangs. It fetches from the leader, or from any node that
 //! may know the leader.
 //!
 //! The observer computes the same states as the state machine, so both may publish, and the newer
@@ -77,9 +77,9 @@ pub(super) async fn observe(core: Core) {
     }
     let mut fetcher = MetadataFetcher::default();
     loop {
-        // On a full disk, replicated entries wait for space. The broker must still learn of
-        // deletions in order to free some.
-        if core.has_leader_contact() && !core.log.writer().is_waiting() {
+        // On a full or hung disk, replicated entries wait. The broker must still learn of deletions
+        // that free space, and of the leaderships that it loses.
+        if core.has_leader_contact() && !core.log.writer().is_stalled() {
             fetcher = MetadataFetcher::default();
             core.set_observed_leader(None);
             clock.sleep(POLL_INTERVAL).await;

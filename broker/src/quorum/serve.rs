@@ -12,7 +12,7 @@ use wire::{ErrorCode, QuorumMessageRequest, QuorumMessageResponse, Str, Uuid};
 
 use super::codec::Codec;
 use super::formation::{HELLO_TIMEOUT, Hello, hello};
-use super::leadership::{Progress, progress};
+use super::leadership::{Progress, is_replaceable, progress};
 use super::lineage::{Lineage, Relation};
 use super::messages::{AppendResponse, Candidacy, last_log_id};
 use super::proposal::{Types, Vote};
@@ -26,6 +26,7 @@ enum Message {
     Progress(oneshot::Sender<Progress>),
     Change(VoterChange, oneshot::Sender<Result<(), VoterError>>),
     TransferLeadership(oneshot::Sender<()>),
+    StepDown(&'static str, oneshot::Sender<()>),
     Stop(oneshot::Sender<()>),
 }
 
@@ -65,12 +66,17 @@ impl QuorumRef {
         self.send_and_wait(Message::TransferLeadership).await;
     }
 
+    /// Transfers leadership, if this node is the leader and the other voters can do without it.
+    pub(crate) async fn step_down(&self, reason: &'static str) {
+        self.send_and_wait(|reply_tx| Message::StepDown(reason, reply_tx)).await;
+    }
+
     /// Shuts down this node's Raft instance.
     pub(crate) async fn stop(&self) {
         self.send_and_wait(Message::Stop).await;
     }
 
-    async fn send_and_wait(&self, message: fn(oneshot::Sender<()>) -> Message) {
+    async fn send_and_wait(&self, message: impl FnOnce(oneshot::Sender<()>) -> Message) {
         let (reply_tx, reply_rx) = oneshot::channel();
         let _ = self.messages.send(message(reply_tx));
         // The quorum may have stopped already.
@@ -117,6 +123,18 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
                     // Keep handling other voters' messages, which the transfer needs.
                     Core::spawn_request(async move {
                         quorum.transfer_leadership().await;
+                        let _ = reply_tx.send(());
+                    });
+                }
+                Message::StepDown(reason, reply_tx) => {
+                    let quorum = quorum.clone();
+                    Core::spawn_request(async move {
+                        if is_replaceable(&quorum.core) {
+                            tracing::warn!(
+                                "this node steps down as the active controller: {reason}"
+                            );
+                            quorum.transfer_leadership().await;
+                        }
                         let _ = reply_tx.send(());
                     });
                 }

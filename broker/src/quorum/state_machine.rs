@@ -89,9 +89,9 @@ impl SnapshotStore {
 
     /// Whether there is space for a snapshot and the rewritten log. A snapshot can be postponed,
     /// but one that fails stops the node.
-    fn has_space(&self) -> bool {
-        let dir = self.path.parent().unwrap_or(&self.path);
-        let space = self.world.disk.space(dir);
+    async fn has_space(&self) -> bool {
+        let dir = self.path.parent().unwrap_or(&self.path).to_owned();
+        let space = self.writer.run(move |disk| disk.space(&dir)).await;
         space.is_ok_and(|space| space.available >= SNAPSHOT_SPACE_BYTES.min(space.total / 10))
     }
 
@@ -217,7 +217,7 @@ impl RaftStateMachine<Types> for StateMachine {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let is_due = force
             || (self.bytes_since_snapshot.get() >= self.snapshot_threshold
-                && self.store.has_space());
+                && self.store.has_space().await);
         is_due.then(|| SnapshotBuilder {
             state: Arc::clone(&self.state),
             meta: Meta { last_log_id: self.last_applied, last_membership: self.membership.clone() },

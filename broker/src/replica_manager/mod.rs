@@ -225,6 +225,8 @@ impl ReplicaManager {
         reply_tx: oneshot::Sender<AppendOutcome>,
     ) {
         let now = self.now();
+        // Without a lease, only the followers can show that no other broker leads.
+        let acks = if self.membership.lease.is_valid(now) { acks } else { Acks::All };
         let writable = self.partition(id).map_err(AppendRejection::from).and_then(|partition| {
             self.check_append(&partition.borrow(), origin, acks, now)?;
             let role = partition.borrow().settings().mirror.clone();
@@ -295,7 +297,7 @@ impl ReplicaManager {
             return Err(AppendRejection::StorageLimit { bucket: upload_error });
         }
         // A leader whose lease has expired may have been replaced.
-        if !partition.is_leader() || !self.membership.may_lead(now) {
+        if !partition.is_leader() || !self.membership.lease.covers(partition.assignment(), now) {
             return Err(PartitionUnavailable::NotLeader.into());
         }
         if origin.is_client() && partition.settings().is_deleted {

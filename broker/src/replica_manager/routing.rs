@@ -13,7 +13,7 @@ use wire::describe_traffic::response::{PartitionTraffic, UploadedCopy};
 use wire::{DescribeTrafficResponse, Str};
 
 use super::ReplicaManager;
-use crate::controller::{LocalShards, LocalSizes};
+use crate::controller::LocalSizes;
 use crate::ids::PartitionId;
 use crate::partition::Partition;
 use crate::partition::{Acks, AppendOutcome};
@@ -74,22 +74,6 @@ impl ReplicaManager {
             self.router.shard(id.shard(self.router.len())).send(Box::new(report));
         }
         self.logs.corrupt_reads.record(error)
-    }
-}
-
-impl LocalShards for Router<ReplicaManager> {
-    async fn poll_sockets(&self) {
-        for index in 0..self.len() {
-            let (sender, receiver) = oneshot::channel::<()>();
-            self.shard(index).send(Box::new(move |_| {
-                // Ends in the next turn of the event loop.
-                world::tasks::spawn_local(async move {
-                    tokio::task::yield_now().await;
-                    drop(sender);
-                });
-            }));
-            let _ = receiver.await;
-        }
     }
 }
 

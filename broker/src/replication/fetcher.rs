@@ -8,7 +8,7 @@ use std::time::Duration;
 use engine::fetch_session::PartitionFetch;
 use engine::metadata::is_internal;
 use wire::fetch::request::ReplicaState;
-use wire::{FetchRequest, FetchResponse};
+use wire::{FetchRequest, FetchResponse, Tag, TaggedFields};
 use world::tasks::PeriodicYield;
 
 use super::session::{FetchSessionClient, partition_id};
@@ -17,7 +17,7 @@ use crate::partition::{
     FetchOutcome, FetcherKey, FlushPolicy, PartitionRef, flush_all, sync_journal,
     wait_until_flushed,
 };
-use crate::peer::Purpose;
+use crate::peer::{PeerError, Purpose};
 use crate::replica_manager::{
     FetchedWrites, ReplicaManager, WRITES_PER_YIELD, truncate_logs, write_checkpoints,
 };
@@ -33,6 +33,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the response to an interrupted Fetch before reconnecting. Leaders that run
 /// an older version ignore the interruption.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(100);
+/// The longest wait of a Fetch without a controller, when the leader needs fetches to go on.
+const CONFIRMATION_WAIT_MS: i32 = 250;
 
 /// Replicates a set of partitions from one leader.
 pub(super) struct Fetcher {
@@ -60,9 +62,7 @@ enum Disconnect {
     /// The partitions have changed and the leader may hold the old Fetch for long, or the
     /// connection is expiring or no longer needed.
     Reconnect,
-    Failed(client::Error),
-    /// The leader's address is unknown.
-    NoAddress,
+    Failed(PeerError),
 }
 
 fn max_wait(request: &FetchRequest) -> Duration {
@@ -170,7 +170,6 @@ impl Fetcher {
                     replicas.node.world.clock.sleep(backoff).await;
                     backoff = (backoff * 2).min(BACKOFF_MAX);
                 }
-                Disconnect::NoAddress => replicas.node.world.clock.sleep(BACKOFF_MAX).await,
             }
         }
     }
@@ -181,11 +180,7 @@ impl Fetcher {
         replicas: &Rc<ReplicaManager>,
         backoff: &mut Duration,
     ) -> Disconnect {
-        let Some((host, port)) = replicas.node.address_of(self.key.leader) else {
-            return Disconnect::NoAddress;
-        };
-        let connection = match replicas.node.peers.connect(&host, port, Purpose::Replication).await
-        {
+        let connection = match replicas.node.connect(self.key.leader, Purpose::Replication).await {
             Ok(connection) => connection,
             Err(error) => return Disconnect::Failed(error),
         };
@@ -217,7 +212,8 @@ impl Fetcher {
                     if matches!(error, client::Error::TimedOut { .. }) {
                         self.response_bytes_max.set(next_response_limit(request.max_bytes, None));
                     }
-                    return Disconnect::Failed(error);
+                    replicas.node.peers.reachability.on_failure(self.key.leader);
+                    return Disconnect::Failed(error.into());
                 }
             };
             let received =
@@ -306,16 +302,18 @@ impl Fetcher {
         // Clear this only when a request is sent. Otherwise the leader would keep sending removed
         // partitions, and count them at their old offsets.
         self.dirty.borrow_mut().clear();
+        let now = replicas.node.now().tick;
         // Limit the wait, so that paused partitions resume on time.
-        let max_wait_ms = match self.resumes_at() {
-            None => broker.replica_fetch_wait_max_ms,
-            Some(at) => {
-                let remaining_ms = at.saturating_sub(replicas.node.now().tick).as_millis() + 1;
-                broker
-                    .replica_fetch_wait_max_ms
-                    .min(i32::try_from(remaining_ms).unwrap_or(i32::MAX))
-            }
-        };
+        let resumes_in_ms = self.resumes_at().map_or(i32::MAX, |at| {
+            i32::try_from(at.saturating_sub(now).as_millis() + 1).unwrap_or(i32::MAX)
+        });
+        let mut max_wait_ms = broker.replica_fetch_wait_max_ms.min(resumes_in_ms);
+        let mut unknown = TaggedFields::EMPTY;
+        if !replicas.membership.has_controller_contact(now) {
+            unknown =
+                TaggedFields::with(Tag::NoController, |it| it.i64(state.version.cast_signed()));
+            max_wait_ms = max_wait_ms.min(CONFIRMATION_WAIT_MS);
+        }
         let leaders = state.image.live_brokers().count().saturating_sub(1).max(1);
         let share = response_share(replicas.logs.follower_budget, leaders * replicas.router.len());
         let update = session.update(params);
@@ -343,6 +341,7 @@ impl Fetcher {
             session_epoch: update.session_epoch,
             topics: update.topics,
             forgotten_topics_data: update.forgotten,
+            unknown,
             ..Default::default()
         })
     }

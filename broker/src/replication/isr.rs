@@ -8,7 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::metadata::Image;
 use engine::replication::leader::IsrProposal;
+use engine::{BrokerId, TopicPartition};
 use wire::alter_partition::request::{BrokerState, PartitionData, TopicData};
 use wire::{AlterPartitionRequest, AlterPartitionResponse, ErrorCode};
 use world::tasks::PeriodicYield;
@@ -52,8 +54,12 @@ pub(crate) async fn run_isr_updates(replicas: Rc<ReplicaManager>, channel: Contr
             // More proposals are already waiting.
             delay = Duration::ZERO;
         }
+        let before = replicas.node.state();
         match channel.send(request, REQUEST_TIMEOUT).await {
-            Ok(response) => handle_response(&replicas, &proposed, &response),
+            Ok(response) => {
+                log_changes(&before.image, &response);
+                handle_response(&replicas, &proposed, &response);
+            }
             Err(error) => {
                 // The metadata log will show the outcome. Until then, the members of both the old
                 // and the new ISR count.
@@ -112,10 +118,9 @@ fn check_partitions(
     let lag_max = Duration::from_millis(
         u64::try_from(state.settings.broker.replica_lag_time_max_ms).unwrap_or(0),
     );
-    let may_join = |id| state.image.is_active(id);
     let due = partitions.iter().filter_map(|partition| {
         let mut partition = partition.borrow_mut();
-        let proposal = partition.isr_proposal(now, lag_max, &may_join)?;
+        let proposal = partition.isr_proposal(now, lag_max, &state.image)?;
         Some((partition.id(), proposal))
     });
     add(proposals, due);
@@ -160,6 +165,32 @@ fn partition_ids(request: &AlterPartitionRequest) -> Vec<PartitionId> {
         topic.partitions.iter().map(index).collect::<Vec<_>>()
     };
     request.topics.iter().flat_map(ids_of_topic).collect()
+}
+
+/// Logs one line for each follower that has left or joined any ISRs.
+fn log_changes(before: &Image, response: &AlterPartitionResponse) {
+    // By follower and whether it has joined: the first partition, and their number.
+    let mut changes: BTreeMap<(BrokerId, bool), (TopicPartition, usize)> = BTreeMap::new();
+    for result in &response.topics {
+        let Some(topic) = before.topic_by_id(result.topic_id) else { continue };
+        for data in result.partitions.iter().filter(|it| it.error_code == 0) {
+            let Some(partition) = topic.partition(data.partition_index) else { continue };
+            for id in &partition.replicas {
+                let is_in_sync = data.isr.contains(&id.0);
+                if is_in_sync != partition.isr.contains(id) {
+                    let name = TopicPartition::new(Arc::clone(&topic.name), data.partition_index);
+                    changes.entry((*id, is_in_sync)).or_insert((name, 0)).1 += 1;
+                }
+            }
+        }
+    }
+    for ((follower, is_in_sync), (first, partitions)) in changes {
+        if is_in_sync {
+            tracing::info!(%follower, partitions, %first, "a follower has joined the ISR");
+        } else {
+            tracing::warn!(%follower, partitions, %first, "a follower has fallen behind and left the ISR");
+        }
+    }
 }
 
 fn handle_response(

@@ -8,6 +8,7 @@
 mod admin_http;
 mod authentication;
 mod default_retention;
+mod disconnects;
 mod error;
 mod listeners;
 mod registry_http;

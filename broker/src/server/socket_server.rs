@@ -8,11 +8,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use config::BrokerConfig;
 use wire::ApiKey;
-use world::Incoming;
 use world::net::accept;
 use world::tasks::spawn_local;
+use world::{Closer, Incoming};
 
 use super::authentication::{self, LOGIN_BYTES_MAX, Transport};
+use super::disconnects::ShardConnections;
 use crate::api::{self, Apis, BETWEEN_BROKERS, ConnectionContext};
 use crate::controller::{ActiveController, connection_lost};
 use crate::memory::{MemoryBudget, MemoryPool, Share};
@@ -45,6 +46,7 @@ const LINGER_MAX: Duration = Duration::from_secs(1);
 pub(super) struct SocketServer {
     pub(super) node: Arc<Node>,
     pub(super) connections: Arc<ConnectionQuotas>,
+    pub(super) on_shards: ShardConnections,
     pub(super) request_memory: MemoryPool,
     pub(super) shards: Router<Shard>,
     pub(super) apis: Arc<Apis>,
@@ -59,13 +61,22 @@ impl SocketServer {
         let apis = Arc::new(Apis::new(Arc::clone(controller), fetch_memory));
         let connections =
             Arc::new(ConnectionQuotas::new(node.world.tasks.usage().map(|it| it.open_files_max)));
-        Self { node, connections, request_memory, shards, apis }
+        Self {
+            node,
+            connections,
+            on_shards: ShardConnections::default(),
+            request_memory,
+            shards,
+            apis,
+        }
     }
 }
 
-/// Accepts the connections of one listener, and assigns them to the shards round-robin.
+/// Accepts the connections of one listener, and assigns them to the shards round-robin. Those of an
+/// internal listener begin on `control_shard`.
 pub(super) async fn accept_on(
     server: Arc<SocketServer>,
+    control_shard: Rc<Shard>,
     name: Arc<str>,
     listener: Box<dyn world::Listener>,
 ) {
@@ -90,13 +101,28 @@ pub(super) async fn accept_on(
             return;
         }
         next_shard = (next_shard + 1) % acceptor.shards.len();
+        let mut guard = ConnectionGuard {
+            server: Arc::clone(&acceptor),
+            peer: peer.ip(),
+            default_shard: next_shard,
+            closer: Some(incoming.closer()),
+            key: None,
+        };
         let name = Arc::clone(&name);
-        let server = Arc::clone(&acceptor);
-        let job: Job<Shard> = Box::new(move |shard| {
+        if state.settings.broker.is_internal(&name) {
             // Ends with the connection.
-            spawn_local(serve_on(server, Rc::clone(shard), name, incoming, delay));
-        });
-        acceptor.shards.shard(next_shard).send(job);
+            spawn_local(serve_on(guard, Rc::clone(&control_shard), name, incoming, delay));
+            // Heartbeats must not wait behind a whole backlog of handshakes.
+            tokio::task::yield_now().await;
+        } else if guard.enter_shard() {
+            let job: Job<Shard> = Box::new(move |shard| {
+                // Ends with the connection.
+                spawn_local(serve_on(guard, Rc::clone(shard), name, incoming, delay));
+            });
+            acceptor.shards.shard(next_shard).send(job);
+        } else if let Ok(stream) = incoming.open() {
+            stream.set_reset_on_close(true);
+        }
     });
     let mut stopping = server.node.lifecycle.stopping();
     tokio::select! {
@@ -130,14 +156,14 @@ pub(super) async fn limit_rate(node: &Node, listener: &str, address: IpAddr) -> 
 }
 
 async fn serve_on(
-    server: Arc<SocketServer>,
+    guard: ConnectionGuard,
     shard: Rc<Shard>,
     listener: Arc<str>,
     incoming: Box<dyn Incoming>,
     delay: Duration,
 ) {
     let peer = incoming.peer();
-    let guard = ConnectionGuard { server: Arc::clone(&server), peer: peer.ip() };
+    let server = Arc::clone(&guard.server);
     let stream = match incoming.open() {
         Ok(stream) => stream,
         Err(error) => {
@@ -216,7 +242,7 @@ async fn run(
     let accepted = AcceptedConnection {
         stream,
         buffered,
-        placement: context.placement(),
+        placement: context.placement(guard.default_shard),
         request_memory: if is_internal {
             server.request_memory.internal()
         } else {
@@ -239,16 +265,18 @@ async fn run(
     }
 }
 
-/// Continues a connection on another shard.
+/// Continues a connection of the control thread on a shard.
 fn migrate(
-    guard: ConnectionGuard,
+    mut guard: ConnectionGuard,
     context: Rc<ConnectionContext>,
     migration: Migration,
     transport: Transport,
 ) {
     let Migration { shard, stream, buffered } = migration;
-    let context =
-        Rc::into_inner(context).expect("only the login and ApiVersions have run").detach();
+    if !guard.enter_shard() {
+        return stream.set_reset_on_close(true);
+    }
+    let context = Rc::into_inner(context).expect("no request is running").detach();
     let shards = guard.server.shards.clone();
     shards.shard(shard).send(Box::new(move |shard| {
         let context = Rc::new(context.attach(Rc::clone(shard)));
@@ -261,10 +289,31 @@ fn migrate(
 struct ConnectionGuard {
     server: Arc<SocketServer>,
     peer: IpAddr,
+    /// The shard that the connection goes to, unless it is a follower's.
+    default_shard: usize,
+    /// Set until the connection is passed to a shard.
+    closer: Option<Box<dyn Closer>>,
+    /// Its key in [`SocketServer::on_shards`] from then on.
+    key: Option<u64>,
+}
+
+impl ConnectionGuard {
+    /// Records that the connection is passed to a shard. Returns `false` if it has to be refused.
+    fn enter_shard(&mut self) -> bool {
+        let closer = self.closer.take().expect("a connection moves to a shard once");
+        self.key = self.server.on_shards.add(closer, self.server.node.world.clock.tick());
+        if self.key.is_none() {
+            self.server.connections.record_rejection(RejectReason::Degraded);
+        }
+        self.key.is_some()
+    }
 }
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
+        if let Some(key) = self.key {
+            self.server.on_shards.remove(key);
+        }
         self.server.connections.release(self.peer);
     }
 }

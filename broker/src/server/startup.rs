@@ -14,7 +14,7 @@ use world::{Bucket, TaskSupervisor, World};
 use super::listeners::{advertised, bind, bind_http, check_controller_is_local};
 use super::registry_http::Port;
 use super::socket_server::{SocketServer, accept_on};
-use super::{RunningBroker, STARTUP_POLL_INTERVAL, StartError, admin_http, failed};
+use super::{RunningBroker, STARTUP_POLL_INTERVAL, StartError, admin_http, disconnects, failed};
 use crate::admission::Decompressor;
 use crate::controller::ActiveController;
 use crate::controller_client::{
@@ -23,6 +23,7 @@ use crate::controller_client::{
 };
 use crate::data_dir::DataDir;
 use crate::exporter::{Exporter, GroupLagCache, run_lag_monitor};
+use crate::health::{ClusterClock, Health};
 use crate::lifecycle::Lifecycle;
 use crate::log_manager::{LogManager, journal};
 use crate::memory::{MemoryBudget, Share};
@@ -39,7 +40,7 @@ use crate::shard::{
     PendingShard, Routers, Shard, ShardBuilder, inboxes, load_shards, start_shards,
 };
 use crate::tier::TieredStorage;
-use crate::{previous_broker_epoch, replication, tier};
+use crate::{previous_broker_epoch, replication, tier, watchdog};
 
 /// How often checkpoint files are written.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -50,6 +51,8 @@ pub(super) async fn start_broker(
     bucket: Option<Arc<dyn Bucket>>,
     lock_timeout: Duration,
 ) -> Result<RunningBroker, StartError> {
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&world.clock)));
+    let world = World { clock: Arc::<ClusterClock>::clone(&clock), ..world };
     let broker = settings.broker.clone();
     let security = Arc::new(Security::load(&world, &settings)?);
 
@@ -69,13 +72,14 @@ pub(super) async fn start_broker(
         Ok(count) => count,
     };
     let (node, quorum, quorum_ref) =
-        open_quorum(world, &settings, &data_dir, shard_count, security).await?;
+        open_quorum(world, clock, &settings, &data_dir, shard_count, security).await?;
     node.security.start_reloading(&node.supervisor);
     super::authentication::watch_credentials(&node);
     let world = &node.world;
     let (tiers, executor) =
         TieredStorage::new(world, &data_dir.path, log_dir.clone(), bucket, &broker);
-    let metrics = Arc::new(Metrics::new(shard_count, &broker, &*world.clock));
+    // The control thread counts its requests like one more shard.
+    let metrics = Arc::new(Metrics::new(shard_count + 1, &broker, &*world.clock));
     let logs =
         Arc::new(LogManager::new(Arc::clone(&node), metrics, log_dir, journal_damage, shard_count));
     let broker_lifecycle = Arc::new(BrokerLifecycle::new(Arc::clone(&node), incarnation));
@@ -125,10 +129,7 @@ pub(super) async fn start_broker(
         rack: broker.broker_rack.clone(),
         previous_epoch: previous.epoch,
     };
-    for (name, listener) in listeners {
-        let accept = accept_on(Arc::clone(&server), name.into(), listener);
-        node.supervisor.spawn_essential("listener", accept);
-    }
+    start_listeners(listeners, &builder, &server);
     tokio::select! {
         biased;
         reason = failed(&builder.logs) => return Err(StartError::Metadata(reason)),
@@ -180,6 +181,7 @@ async fn acquire_data_dir(
 /// Opens the metadata log, which provides the node's view of the cluster.
 async fn open_quorum(
     world: World,
+    clock: Arc<ClusterClock>,
     settings: &Settings,
     data_dir: &DataDir,
     shard_count: usize,
@@ -202,6 +204,7 @@ async fn open_quorum(
         cluster_id,
         lifecycle: Lifecycle::new(quorum.not_ready()),
         supervisor,
+        health: Health::new(clock, shard_count),
         peers,
         security,
         states,
@@ -225,6 +228,25 @@ fn start_registry(builder: &ShardBuilder, tasks: RegistryTasks, port: Option<Por
     }));
 }
 
+/// Accepts Kafka connections.
+fn start_listeners(
+    listeners: Vec<(String, Box<dyn world::Listener>)>,
+    builder: &ShardBuilder,
+    server: &Arc<SocketServer>,
+) {
+    let supervisor = &server.node.supervisor;
+    let control_shard = builder.clone().build_for_control_thread();
+    for (name, listener) in listeners {
+        let accept =
+            accept_on(Arc::clone(server), Rc::clone(&control_shard), name.into(), listener);
+        supervisor.spawn_essential("listener", accept);
+    }
+    let context = (Arc::clone(server), Arc::clone(&builder.membership));
+    supervisor.spawn_restarting("disconnects", context, async |(server, membership)| {
+        disconnects::run(&server.on_shards, membership).await;
+    });
+}
+
 /// Serves the health checks and metrics.
 fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server: &SocketServer) {
     let ShardBuilder {
@@ -237,12 +259,17 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
         routers: Routers { shards, .. },
         ..
     } = builder.clone();
-    let readiness = Readiness::new(broker_lifecycle, logs.disk_failure.clone(), Arc::clone(&tiers));
+    let readiness = Readiness::new(
+        Arc::clone(&broker_lifecycle),
+        logs.disk_failure.clone(),
+        Arc::clone(&tiers),
+    );
     let exporter = Arc::new(Exporter {
         node: Arc::clone(&logs.node),
         metrics: Arc::clone(&logs.metrics),
         connections: Arc::clone(&server.connections),
         readiness: Arc::new(readiness),
+        membership: broker_lifecycle,
         request_memory: server.request_memory.clone(),
         apis: Arc::clone(&server.apis),
         fetch_memory: server.apis.fetch_memory.clone(),
@@ -302,6 +329,7 @@ async fn join_cluster(
     node.supervisor.spawn_essential("journal", journal::start(Arc::clone(logs)).await);
     let write_checkpoints = run_periodic_checkpoints(Arc::clone(logs), Arc::clone(checkpoints));
     node.supervisor.spawn_essential("checkpoints", write_checkpoints);
+    watchdog::spawn(broker_lifecycle, logs, replicas);
     broker_lifecycle.set_ready_to_unfence();
     let heartbeats = run_heartbeats(
         Arc::clone(broker_lifecycle),

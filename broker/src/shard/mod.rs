@@ -60,6 +60,16 @@ pub(crate) struct ShardBuilder {
 }
 
 impl ShardBuilder {
+    /// Builds the shard of the control thread. It has no partitions and no tasks, so nothing makes
+    /// it wait for the disk. Connections of the internal listeners begin there (`api/placement.rs`).
+    pub(crate) fn build_for_control_thread(self) -> Rc<Shard> {
+        let index = self.routers.shards.len();
+        let shard = self.build(index);
+        // Its requests are few and small.
+        *shard.frame_buffers.borrow_mut() = FrameBuffers::new(0);
+        shard
+    }
+
     fn build(self, index: usize) -> Rc<Shard> {
         let state = self.logs.node.state();
         let broker = &state.settings.broker;
@@ -165,6 +175,10 @@ pub(crate) struct Shard {
 }
 
 impl Shard {
+    pub(crate) fn is_on_control_thread(&self) -> bool {
+        self.replicas.index == self.router.len()
+    }
+
     pub(crate) fn registry_log(&self) -> registry::Log {
         registry::Log {
             replicas: Rc::clone(&self.replicas),

@@ -8,8 +8,8 @@ use wire::{ErrorCode, Request, Str};
 use super::SharePartitions;
 use crate::coordinator::SHARE_WRITE_TIMEOUT;
 use crate::ids::PartitionId;
-use crate::peer::Purpose;
-use crate::peer_connections::{ConnectionKey, PeerError, while_leader};
+use crate::peer::{PeerError, Purpose};
+use crate::peer_connections::{ConnectionKey, while_leader};
 
 impl SharePartitions {
     /// Sends a request once. All errors are retriable.

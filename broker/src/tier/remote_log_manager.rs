@@ -161,7 +161,7 @@ impl RemoteLogManager {
         } else if needs_snapshots {
             flush(&replicas.logs, partition);
         }
-        let may_lead = replicas.membership.may_lead(now);
+        let may_lead = replicas.membership.lease.is_valid(now);
         let partition = partition.borrow();
         // The data of a read-only copy is maintained by the cluster that owns the bucket.
         let may_run = may_lead && !partition.settings().is_read_only;
@@ -329,7 +329,7 @@ impl RemoteLogManager {
         if is_rebuilt {
             tiers.suspect_partition(id);
         }
-        if is_cleanup_due && replicas.membership.may_lead(replicas.node.now()) {
+        if is_cleanup_due && replicas.membership.lease.is_valid(replicas.node.now()) {
             let result =
                 tiers.delete_orphans(&replicas.node, id, epoch, tier.as_ref(), &manifest).await;
             self.on_cleanup_done(partition, result.map_err(|error| error.to_string()));
@@ -477,7 +477,7 @@ impl RemoteLogManager {
         let committed = state.image.topic_by_id(partition.id().topic);
         let committed =
             committed.and_then(|topic| topic.manifest_pointers.get(&partition.id().index));
-        let is_leader = partition.is_leader() && replicas.membership.may_lead(now);
+        let is_leader = partition.is_leader() && replicas.membership.lease.is_valid(now);
         if !is_leader || committed != partition.settings().tier.as_ref() {
             return Ok(None);
         }

@@ -90,6 +90,8 @@ fn every_defined_metric_is_reported() {
                 let is_missing = match metric.name {
                     // No broker is restarting.
                     "disruption_lease" => true,
+                    // There is no other node.
+                    "peer_stall_seconds" | "peer_up" | "clock_offset_seconds" => true,
                     // No log is damaged.
                     "log_offline" | "log_damaged" | "stray_logs" => true,
                     "transaction_idle_seconds" | "certificate_expiry_timestamp_seconds" => true,

@@ -72,8 +72,8 @@ groups:
         annotations:
           summary: Cluster {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has no active controller
           description: >-
-            A majority of the quorum voters are down or cannot reach each other. Leaders stop accepting writes within
-            seconds, failover does not work, and topics cannot be changed.
+            A majority of the quorum voters are down or cannot reach each other. Only partitions whose in-sync replicas
+            all run are still served, failover does not work, and topics cannot be changed.
           runbook_url: docs/runbooks/quorum.md
 
       # The rest waits while a broker is taken away in order, one at a time and only if the others can do without it.
@@ -90,6 +90,49 @@ groups:
           description: >-
             The brokers are fenced and no planned restart is in progress. Another failure may block producers.
           runbook_url: docs/runbooks/broker-missing.md
+
+      # A broker that relapses returns for a few seconds at a time.
+      - alert: KlammBrokerDegraded
+        expr: max by (namespace, klamm_io_cluster, instance, pod, reason) (max_over_time(klamm_broker_degraded[1m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Broker {{ range printf "klamm_broker_info{instance=%q}" $labels.instance | query }}{{ .Labels.broker }} {{ end
+            }}({{ or $labels.pod $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is
+            degraded ({{ $labels.reason }})
+          description: >-
+            It runs but stalls, so other brokers have taken over wherever they can. Another failure may block producers.
+          runbook_url: docs/runbooks/broker-degraded.md
+
+      # A degraded broker and a lost quorum have their own alerts.
+      - alert: KlammPeerUnreachable
+        expr: |
+          min by (namespace, klamm_io_cluster, instance, pod, peer) (klamm_peer_up) == 0
+          and on (namespace, klamm_io_cluster) klamm_active_controller == 1
+          unless on (namespace, klamm_io_cluster) klamm_broker_degraded{reason="network"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Broker {{ range printf "klamm_broker_info{instance=%q}" $labels.instance | query }}{{ .Labels.broker }} {{ end
+            }}({{ or $labels.pod $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} cannot
+            reach node {{ $labels.peer }}
+          description: Partitions that these two share have one in-sync replica fewer.
+          runbook_url: docs/runbooks/broker-degraded.md
+
+      - alert: KlammClockWrong
+        expr: max by (namespace, klamm_io_cluster, instance, pod) (abs(klamm_clock_offset_seconds)) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The clock of broker
+            {{ range printf "klamm_broker_info{instance=%q}" $labels.instance | query }}{{ .Labels.broker }} {{ end
+            }}({{ or $labels.pod $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is off by
+            {{ $value | humanizeDuration }}
+          description: The broker uses the other nodes' time. Its TLS connections and bucket requests may fail.
+          runbook_url: docs/runbooks/broker-degraded.md
 
       # Each time it is back before anybody misses it. Who is restarted in order gets a new pod, and a new series.
       - alert: KlammBrokerRestarts
@@ -185,7 +228,10 @@ groups:
 
       # Filling a new disk may keep a slow one busy for a minute.
       - alert: KlammDiskHangs
-        expr: max by (namespace, klamm_io_cluster, instance, pod) (klamm_flush_running_seconds) > 60
+        expr: |
+          max by (namespace, klamm_io_cluster, instance, pod) (
+            klamm_flush_running_seconds > 60 or klamm_disk_stall_seconds > 60
+          )
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -195,7 +241,7 @@ groups:
             }}({{ or $labels.pod $labels.instance }}) of
             {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is not responding
           description: >-
-            A flush has been running for {{ $value | humanizeDuration }}. If the disks of all replicas hang, records
+            A write has been waiting for {{ $value | humanizeDuration }}. If the disks of all replicas hang, records
             acknowledged in the meantime exist only in memory.
           runbook_url: docs/runbooks/disk-hangs.md
 

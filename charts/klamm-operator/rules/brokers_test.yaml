@@ -41,6 +41,15 @@ tests:
       - {series: 'klamm_log_bytes{klamm_io_cluster="fills up",instance="u"}', values: '60+0.05x480'}
       - {series: 'klamm_disk_available_bytes{klamm_io_cluster="fills up",instance="u"}', values: '40-0.05x480'}
       - {series: 'klamm_flush_running_seconds{klamm_io_cluster="disk hangs"}', values: '0x450 30+60x29'}
+      - {series: 'klamm_disk_stall_seconds{klamm_io_cluster="disk frozen"}', values: '0x450 30+60x29'}
+      - {series: 'klamm_broker_degraded{klamm_io_cluster="degraded",reason="network"}', values: '0x450 1x29'}
+      - {series: 'klamm_active_controller{klamm_io_cluster="degraded"}', values: '1x480'}
+      - {series: 'klamm_peer_up{klamm_io_cluster="degraded",peer="2"}', values: '1x450 0x29'}
+      - {series: 'klamm_broker_degraded{klamm_io_cluster="has returned",reason="disk"}', values: '0x477 1 0x1'}
+      - {series: 'klamm_active_controller{klamm_io_cluster="one link"}', values: '1x480'}
+      - {series: 'klamm_peer_up{klamm_io_cluster="one link",peer="2"}', values: '1x450 0x29'}
+      - {series: 'klamm_peer_up{klamm_io_cluster="no controller",instance="a",peer="3"}', values: '0x480'}
+      - {series: 'klamm_clock_offset_seconds{klamm_io_cluster="clock behind"}', values: '-90x480'}
       - {series: 'klamm_offline_logs{klamm_io_cluster="logs offline"}', values: '2x480'}
       - {series: 'klamm_corrupt_reads_total{klamm_io_cluster="damaged"}', values: '0x450 1x29'}
       - {series: 'klamm_bucket_damaged_objects_total{klamm_io_cluster="damaged in the bucket"}', values: '0x450 1x29'}
@@ -149,6 +158,10 @@ tests:
           - {value: 1, labels: '{alertname="KlammStorageAlmostFull",klamm_io_cluster="full volume"}'}
           - {value: 1, labels: '{alertname="KlammStorageFillsUp",klamm_io_cluster="fills up"}'}
           - {value: 1, labels: '{alertname="KlammDiskHangs",klamm_io_cluster="disk hangs"}'}
+          - {value: 1, labels: '{alertname="KlammDiskHangs",klamm_io_cluster="disk frozen"}'}
+          - {value: 1, labels: '{alertname="KlammBrokerDegraded",klamm_io_cluster="degraded"}'}
+          - {value: 1, labels: '{alertname="KlammPeerUnreachable",klamm_io_cluster="one link"}'}
+          - {value: 1, labels: '{alertname="KlammClockWrong",klamm_io_cluster="clock behind"}'}
           - {value: 1, labels: '{alertname="KlammLogsOffline",klamm_io_cluster="logs offline"}'}
           - {value: 1, labels: '{alertname="KlammRecordsDamaged",klamm_io_cluster="damaged"}'}
           - {value: 1, labels: '{alertname="KlammRecordsDamaged",klamm_io_cluster="damaged in the bucket"}'}

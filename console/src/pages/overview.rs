@@ -125,7 +125,7 @@ fn brokers(facts: &Facts, diagnosis: &Facts) -> Markup {
             @let broker = &facts.brokers[&row.id];
             tr {
                 td { strong { (row.id) } " " span.muted { (broker.address) @if let Some(rack) = &broker.rack { ", " (rack) } } }
-                td { (badge(if broker.is_up { "good" } else { "bad" }, row.state)) }
+                td { (badge(if broker.is_up && broker.degraded.is_none() { "good" } else { "bad" }, row.state)) }
                 td {
                     @match diagnosis.voters.iter().find(|it| it.id == row.id) {
                         _ if row.controller && !diagnosis.voters.is_empty() => (badge("info", "leader")),

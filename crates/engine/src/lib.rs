@@ -18,6 +18,7 @@ pub mod broker_sessions;
 pub mod capacity;
 pub mod fetch_session;
 pub mod group;
+pub mod health;
 pub mod ids;
 pub mod log;
 pub mod metadata;

@@ -1,11 +1,14 @@
 //! Tests that the private protocol has the bytes of release 0.3.0, so that a cluster can mix both.
 
+use std::time::Duration;
+
 use wire::acl::Operation;
+use wire::private::health::{DegradedReason, Demotion, HealthReport, Stall};
 use wire::private::tier::{
     DefaultRetention, LastError, Removed, TierOperation, TierPartition, TierStatus, VerifiedSegment,
 };
 use wire::private::{BalanceOperation, LeaseOperation};
-use wire::{Message, Tag, TendTierRequest, TendTierResponse, Uuid};
+use wire::{Message, Tag, TaggedFields, TendTierRequest, TendTierResponse, Uuid};
 
 /// Checks that `message` is encoded as `hex`, and returns what a receiver of those bytes decodes.
 #[track_caller]
@@ -118,6 +121,30 @@ fn other_operations_have_the_released_codes() {
 }
 
 #[test]
+fn health_fields_keep_their_bytes() {
+    let stall = |current, peak| Stall {
+        current: Duration::from_millis(current),
+        peak: Duration::from_millis(peak),
+    };
+    let peers = [(3, stall(5, 300))].into();
+    let report = HealthReport { wall_ms: 7, disk: stall(1, 2), shards: stall(3, 4), peers };
+    let demotion = Demotion { reason: DegradedReason::DiskStalled, required_offset: 9 };
+    let (mut request, mut response) = (TaggedFields::EMPTY, TaggedFields::EMPTY);
+    report.add_to(&mut request);
+    demotion.add_to(&mut response);
+    let bytes = |fields: &TaggedFields, tag| fields.get(tag).expect("it was added").to_vec();
+    assert_eq!(
+        bytes(&request, Tag::Health),
+        b"\0\0\0\0\0\0\0\x07\x01\x02\x03\x04\x01\x06\x05\xac\x02"
+    );
+    assert_eq!(bytes(&response, Tag::Demotion), b"\0\0\0\0\0\0\0\x09\x0cDiskStalled");
+    assert_eq!(
+        (HealthReport::of(&request), Demotion::of(&response)),
+        (Some(report), Some(demotion))
+    );
+}
+
+#[test]
 fn tags_have_the_released_numbers() {
     for (tag, number) in [
         (Tag::NearlyFull, 10_010),
@@ -139,6 +166,11 @@ fn tags_have_the_released_numbers() {
         (Tag::CachedBatches, 10_005),
         (Tag::Lineage, 10_006),
         (Tag::TraceContext, 10_000),
+        (Tag::Health, 10_011),
+        (Tag::Demotion, 10_001),
+        (Tag::ClusterTime, 10_002),
+        (Tag::Padding, 10_000),
+        (Tag::NoController, 10_000),
     ] {
         assert_eq!(tag.number(), number, "{tag:?}");
     }

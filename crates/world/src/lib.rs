@@ -40,7 +40,7 @@ pub mod watch;
 pub use bucket::Bucket;
 pub use clock::Clock;
 pub use disk::{Disk, File, OpenMode};
-pub use net::{Incoming, Listener, Net, Stream};
+pub use net::{Closer, Incoming, Listener, Net, Stream};
 pub use report::Report;
 pub use rng::Rng;
 pub use supervisor::TaskSupervisor;

@@ -49,7 +49,18 @@ pub trait Incoming: Send {
     /// Registers the connection with the calling shard, which receives its readiness events from
     /// then on.
     fn open(self: Box<Self>) -> io::Result<Box<dyn Stream>>;
+    /// Returns a handle that also works after the connection is opened.
+    fn closer(&self) -> Box<dyn Closer>;
 }
+
+/// Ends a connection from any thread, even if the one that serves it is blocked.
+pub trait Closer: Send + Sync {
+    /// Shuts both directions down, unless the connection has been dropped.
+    fn close(&self);
+}
+
+/// Receives the addresses of a host.
+pub type LookupCallback = Box<dyn FnOnce(io::Result<Vec<IpAddr>>) + Send>;
 
 /// Accepts connections on one address.
 pub trait Listener: Send {
@@ -67,6 +78,11 @@ pub trait Net: Send + Sync {
     /// Returns the addresses of `host`. It may block, so it is meant for startup only.
     fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         Ok(vec![host.parse().map_err(|_| io::ErrorKind::NotFound)?])
+    }
+    /// Looks up the addresses of `host` without blocking. The lookup does not depend on the calling
+    /// thread, and `done` runs exactly once.
+    fn look_up(&self, host: &str, done: LookupCallback) {
+        done(self.resolve(host));
     }
     /// Returns the name of this machine.
     fn host_name(&self) -> String {

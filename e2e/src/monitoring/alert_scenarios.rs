@@ -6,7 +6,7 @@ use std::any::Any;
 use std::fs::{self, OpenOptions};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::sleep;
@@ -104,6 +104,12 @@ const SCENARIOS: &[AlertScenario] = &[
         brokers: 1,
         inject: hang_disk,
         alerts: &["KlammDiskHangs"],
+    },
+    AlertScenario {
+        name: "one-stalls",
+        brokers: 3,
+        inject: hang_disk_probe,
+        alerts: &["KlammBrokerDegraded", "KlammDiskHangs", "KlammPartitionsUnderReplicated"],
     },
     AlertScenario {
         name: "byte-rots",
@@ -374,6 +380,16 @@ fn grow_topic(fixture: &mut Fixture) -> Result<()> {
 
 /// Makes the next flush of a segment take an hour.
 fn hang_disk(fixture: &mut Fixture) -> Result<()> {
+    delay_flushes(fixture, &fixture.segments()?.pop().context("no segment")?)?;
+    fixture.cluster.produce(&format!("{TOPIC} --acks 0"), "an order\n")
+}
+
+fn hang_disk_probe(fixture: &mut Fixture) -> Result<()> {
+    delay_flushes(fixture, &fixture.cluster.disk(1).join("disk-probe"))
+}
+
+/// Makes each flush of a file of the first broker take an hour.
+fn delay_flushes(fixture: &mut Fixture, file: &Path) -> Result<()> {
     let mut strace = Command::new("strace");
     strace.args([
         "-f",
@@ -383,13 +399,12 @@ fn hang_disk(fixture: &mut Fixture) -> Result<()> {
         "inject=fsync,fdatasync:delay_enter=3600s",
         "-P",
     ]);
-    let strace: Process =
-        Process::start("strace", strace.args(fixture.segments()?.last()), |_| None)?;
+    let strace: Process = Process::start("strace", strace.arg(file), |_| None)?;
     let is_attached = || Ok(strace.recent_output().contains("attached").then_some(()));
     wait_until("strace is attached", SHORT_TIMEOUT, is_attached)
         .with_context(|| strace.recent_output())?;
     fixture.keep_alive.push(Box::new(strace));
-    fixture.cluster.produce(&format!("{TOPIC} --acks 0"), "an order\n")
+    Ok(())
 }
 
 fn corrupt_segment(fixture: &mut Fixture) -> Result<()> {
@@ -477,6 +492,8 @@ mod tests {
         alerts.retain(|alert| !alert.ends_with("MemoryNearLimit"));
         // This has rule tests only, because no known input makes a task panic.
         alerts.retain(|alert| alert != "KlammTaskRestarts");
+        // These have rule tests only, because the brokers of this module share a network and a clock.
+        alerts.retain(|alert| alert != "KlammPeerUnreachable" && alert != "KlammClockWrong");
         // These have rule tests only, because the clusters of this module have no racks and are not secured.
         assert_eq!(
             alerts,

@@ -96,7 +96,12 @@ pub(super) fn next_steps(observed: &Observed) -> NextSteps {
         nodes.iter().find(not_rejoined).filter(|_| next.is_ready() || next.is_restarting_in_place())
     {
         let steps = vec![Step::CheckRestart(next.id)];
-        return NextSteps::new(steps, format!("node {} is not back yet", not_rejoined.id));
+        let id = not_rejoined.id;
+        let progress = match quorum.broker(id).and_then(|it| it.degraded) {
+            Some(reason) => format!("node {id} is degraded: {}", reason.description()),
+            None => format!("node {id} is not back yet"),
+        };
+        return NextSteps::new(steps, progress);
     }
     if next.is_terminating() {
         return NextSteps::new(Vec::new(), format!("node {} is stopping", next.id));
@@ -142,7 +147,7 @@ fn has_rejoined(node: &RunningNode, quorum: &QuorumStatus) -> bool {
     }
     let is_healthy = |it: &BrokerDetails| {
         let is_caught_up = it.lagging.map_or(it.in_sync == it.replicas, |lagging| lagging == 0);
-        !it.is_fenced && !it.is_stopping && is_caught_up
+        !it.is_fenced && !it.is_stopping && it.degraded.is_none() && is_caught_up
     };
     node.is_ready() && !node.is_terminating() && broker.is_some_and(is_healthy)
 }
@@ -152,6 +157,7 @@ fn wait_reason(node: &RunningNode, quorum: &QuorumStatus) -> String {
     match quorum.broker(node.id) {
         _ if node.is_terminating() => "its pod is stopping".to_owned(),
         _ if node.uid().is_none() => "its pod is being created".to_owned(),
+        Some(BrokerDetails { degraded: Some(reason), .. }) => reason.description().to_owned(),
         _ if !node.is_ready() => "its pod is not ready".to_owned(),
         None => "it has not registered".to_owned(),
         Some(_) => "some of its replicas are not in sync".to_owned(),

@@ -58,6 +58,7 @@ impl Model {
             rack: None,
             is_fenced: self.is_down(node.id),
             is_stopping: false,
+            degraded: None,
             is_cordoned: false,
             is_voter: true,
             is_controller: node.id == 0,
@@ -226,6 +227,18 @@ fn pod_that_fails_to_start_blocks_the_restart_until_fixed() {
     model.nodes.iter_mut().for_each(|node| node.is_outdated = true);
     model.roll(&[]);
     assert_eq!(model.deleted, [2, 2, 1, 0]);
+}
+
+#[test]
+fn restarted_node_that_is_degraded_blocks_the_next_restart() {
+    let mut model = Model::outdated();
+    model.nodes[2].is_outdated = false;
+    let mut observed = model.observe();
+    let quorum = &mut observed.kafka.as_mut().expect("the brokers respond").quorum;
+    quorum.brokers[2].degraded = Some(client::admin::DegradedReason::DiskStalled);
+    let next = next_steps(&observed);
+    assert_eq!(next.steps, [Step::CheckRestart(1)]);
+    assert_eq!(next.progress.as_deref(), Some("node 2 is degraded: its disk is hung or very slow"));
 }
 
 #[test]

@@ -103,7 +103,11 @@ pub(super) fn missing_voters_step(cluster: &Cluster, observed: &Observed) -> Opt
         !node.is_broker || reported.iter().any(is_same_and_ready)
     };
     let lacks_vote = |it: &BrokerDetails| {
-        !it.is_voter && !it.is_fenced && !it.is_stopping && it.drain != DrainMode::All
+        !it.is_voter
+            && !it.is_fenced
+            && !it.is_stopping
+            && it.degraded.is_none()
+            && it.drain != DrainMode::All
     };
     let mut nodes = remaining_voters(cluster, running);
     nodes.extend(&quorum.voters);

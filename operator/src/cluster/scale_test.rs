@@ -40,6 +40,7 @@ fn with_nodes(count: i32, declared: i32, replicas: i32) -> Observed {
         rack: None,
         is_fenced: false,
         is_stopping: false,
+        degraded: None,
         is_cordoned: false,
         is_voter: id < 3,
         is_controller: id == 0,

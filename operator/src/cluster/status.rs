@@ -1,9 +1,9 @@
 //! Computes the status of a Cluster. Performs no I/O.
 
 use crds::cluster::{
-    BrokerState, BrokerStatus, CONSOLE_READY, ClusterReason, FINALIZE_PENDING, NODE_SHARED,
-    RACK_UNKNOWN, RESTART_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING, UPGRADE_AVAILABLE,
-    VOLUME_AT_RISK,
+    BROKER_DEGRADED, BrokerState, BrokerStatus, CONSOLE_READY, ClusterReason, FINALIZE_PENDING,
+    NODE_SHARED, RACK_UNKNOWN, RESTART_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING,
+    UPGRADE_AVAILABLE, VOLUME_AT_RISK,
 };
 use crds::conditions::{self, Condition, READY, RECONCILING, STALLED};
 use crds::{Cluster, ClusterStatus};
@@ -66,6 +66,7 @@ pub fn status(
         shared.map(|it| (ClusterReason::NotSpread, it)),
         now,
     );
+    set_or_clear(&mut status, cluster, BROKER_DEGRADED, degraded_brokers(observed), now);
     let at_risk = observed.running.as_ref().and_then(|it| deleted_claims(&it.nodes));
     set_or_clear(&mut status, cluster, VOLUME_AT_RISK, at_risk, now);
     let outdated = node_ids(|node| node.is_outdated);
@@ -103,6 +104,15 @@ pub fn status(
     );
     super::bucket_status::update(&mut status, cluster, observed, now);
     status
+}
+
+fn degraded_brokers(observed: &Observed) -> Option<(ClusterReason, String)> {
+    let brokers = observed.kafka.as_ref().ok()?.quorum.brokers.iter();
+    let described = brokers.filter_map(|broker| {
+        Some(format!("node {} is degraded: {}", broker.id, broker.degraded?.description()))
+    });
+    let message = described.collect::<Vec<_>>().join("; ");
+    (!message.is_empty()).then_some((ClusterReason::Demoted, message))
 }
 
 fn console_reason(state: &ConsoleState) -> (ClusterReason, String) {
@@ -386,6 +396,7 @@ fn set_conditions(
         | R::ConsoleStarting
         | R::ConsoleDown
         | R::NotSpread
+        | R::Demoted
         | R::ClaimDeleted
         | R::ReclaimPolicyNotSet
         | R::Secured

@@ -173,6 +173,13 @@ pub enum Event {
         /// of the run.
         at: Duration,
     },
+    /// The longest time between two successes of an operation that a client keeps repeating.
+    Paused {
+        /// The operation, such as `writes to orders-0`.
+        operation: String,
+        /// The time.
+        longest: Duration,
+    },
     /// All faults have ended. From now on the system must become available.
     Healed,
     /// A partition's replicas and ISR at the end of the run, after time to converge.

@@ -70,6 +70,7 @@ impl<'a> OffsetOracle<'a> {
                 | Event::GroupsEnd(_)
                 | Event::Job(..)
                 | Event::QueueEnd(_)
+                | Event::Paused { .. }
                 | Event::Healed
                 | Event::ReplicaState { .. }
                 | Event::MaintenanceLeftovers { .. }

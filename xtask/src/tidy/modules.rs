@@ -13,6 +13,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &[
         "data_dir",
         "errors",
+        "health",
         "ids",
         "lifecycle",
         "metrics",
@@ -29,7 +30,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["controller_client", "partition"],
     &["replica_manager"],
     &["tier"],
-    &["log_reader", "readiness", "replication"],
+    &["log_reader", "readiness", "replication", "watchdog"],
     &["coordinator", "registry", "staging"],
     &["transactions"],
     &["admission"],

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use wire::fetch_metadata::response::MetadataEntry;
-use wire::{ErrorCode, FetchMetadataRequest, FetchMetadataResponse};
+use wire::{ErrorCode, FetchMetadataRequest, FetchMetadataResponse, Tag};
+use world::Pool;
+use world::tasks::blocking;
 
 use super::super::context::RequestContext;
 use super::super::error_number;
@@ -33,11 +35,14 @@ pub(crate) async fn handle(
     wait_for_newer_version(&node, known_version, request.max_wait_ms).await;
     let state = node.state();
     let offset = |version: u64| i64::try_from(version).unwrap_or(i64::MAX);
-    let response = FetchMetadataResponse {
+    let mut response = FetchMetadataResponse {
         leader_id: node.leadership().leader.map_or(-1, |leader| leader.0),
         committed_version: offset(state.version),
         ..Default::default()
     };
+    if let Some(padding) = request.unknown.get(Tag::Padding) {
+        response.unknown.add(Tag::Padding, padding.clone());
+    }
     if state.version <= known_version {
         return response;
     }
@@ -52,11 +57,12 @@ pub(crate) async fn handle(
         Some(entries) => {
             FetchMetadataResponse { entries: entries.into_iter().map(entry).collect(), ..response }
         }
-        None => FetchMetadataResponse {
-            snapshot_version: offset(state.version),
-            snapshot: Some(state.to_snapshot()),
-            ..response
-        },
+        None => {
+            let snapshot_version = offset(state.version);
+            // A large snapshot would delay this thread's heartbeats.
+            let snapshot = blocking(&*node.world.tasks, Pool::Codecs, move || state.to_snapshot());
+            FetchMetadataResponse { snapshot_version, snapshot: Some(snapshot.await), ..response }
+        }
     }
 }
 
@@ -69,6 +75,9 @@ pub(in crate::api) async fn wait_for_newer_version(
     let clock = &node.world.clock;
     let wait_ms = max_wait_ms.clamp(0, WAIT_MS_MAX).unsigned_abs();
     let deadline = clock.tick() + Duration::from_millis(u64::from(wait_ms));
+    if wait_ms == 0 {
+        return;
+    }
     let mut states = node.states();
     let mut stopping = node.lifecycle.stopping();
     while states.borrow_and_update().version <= known_version {

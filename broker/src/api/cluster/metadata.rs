@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use engine::BrokerId;
 use engine::metadata::{Partition, Topic, check_topic_name, is_internal};
+use engine::{BrokerId, Now};
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::metadata::request::MetadataRequestTopic;
 use wire::metadata::response::{
@@ -61,6 +61,7 @@ struct ClientView<'s> {
     /// The brokers that the client can reach.
     brokers: BTreeSet<BrokerId>,
     version: i16,
+    now: Now,
 }
 
 pub(crate) async fn handle(ctx: RequestContext, request: MetadataRequest) -> MetadataResponse {
@@ -75,8 +76,13 @@ pub(crate) async fn handle(ctx: RequestContext, request: MetadataRequest) -> Met
     let state = ctx.state();
     let brokers = live_brokers(&ctx, &state);
     let ids = brokers.iter().map(|broker| BrokerId(broker.node_id));
-    let view =
-        ClientView { ctx: &ctx, state: &state, brokers: ids.collect(), version: ctx.version };
+    let view = ClientView {
+        ctx: &ctx,
+        state: &state,
+        brokers: ids.collect(),
+        version: ctx.version,
+        now: ctx.now(),
+    };
     let topics = match requested {
         RequestedTopics::All => state
             .image
@@ -244,8 +250,11 @@ fn describe_partition(
     partition: &Partition,
 ) -> MetadataResponsePartition {
     let is_live = |id| view.state.image.broker(id).is_some_and(|broker| !broker.fenced);
-    let leader = partition.leader.filter(|id| view.brokers.contains(id));
-    let code = match partition.leader {
+    let (node, lease) = (view.ctx.node(), &view.ctx.replicas().membership.lease);
+    let is_replaced = |id: &BrokerId| *id == node.id && lease.has_lost(partition, view.now);
+    let elected = partition.leader.filter(|id| !is_replaced(id));
+    let leader = elected.filter(|id| view.brokers.contains(id));
+    let code = match elected {
         Some(_) if leader.is_some() => ErrorCode::None,
         Some(id) if is_live(id) && view.version >= LISTENER_NOT_FOUND_SINCE => {
             ErrorCode::ListenerNotFound

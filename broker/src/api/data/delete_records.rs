@@ -164,7 +164,7 @@ fn advance_start(
     let partition = replicas.partition(id).map_err(|error| error.code())?;
     let (start, removal) = {
         let mut partition = partition.borrow_mut();
-        if !partition.is_leader() || !replicas.membership.may_lead(replicas.now()) {
+        if !partition.is_leader() || !replicas.membership.lease.is_valid(replicas.now()) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         if partition.log().failure().is_some() {

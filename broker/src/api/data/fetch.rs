@@ -111,7 +111,8 @@ fn mark_dirty_partitions(
     if !reader.is_replica() {
         let now = ctx.now();
         // Without its lease, this broker answers with an error for every partition.
-        if dirty.take_full_read(state.version, now.tick) || !ctx.replicas().membership.may_lead(now)
+        if dirty.take_full_read(state.version, now.tick)
+            || !ctx.replicas().membership.lease.is_valid(now)
         {
             return sessions.mark_all_dirty(session_id);
         }

@@ -47,6 +47,12 @@ pub(super) fn read_request(
         .rate(QuotaKind::Fetch)
         .map_or(fetch_max, |rate| fetch_max.min(rate.get() as i32));
     let is_denied = request.replica_id >= 0 && !ctx.is_broker();
+    if let Some(offset) =
+        request.offset_without_controller.filter(|_| request.replica_id >= 0 && !is_denied)
+    {
+        let lease = &ctx.replicas().membership.lease;
+        lease.on_fetch_without_controller(BrokerId(request.replica_id), offset, ctx.now());
+    }
     let session_changes = || {
         let by_session = ctx.shard().dirty_partitions.borrow();
         by_session.get(&request.session_id).map_or_else(Arc::default, Arc::clone)

@@ -223,7 +223,7 @@ async fn on_leader<T: Send + 'static>(
 ) -> Result<T, OperationError> {
     let run = move |shard: &Rc<Shard>| {
         let partition = shard.replicas.partition(id).map_err(|error| error.code())?;
-        let may_lead = shard.replicas.membership.may_lead(shard.replicas.now());
+        let may_lead = shard.replicas.membership.lease.is_valid(shard.replicas.now());
         let is_leader = may_lead && partition.borrow().is_leader();
         if is_leader { Ok(work(shard, &partition)) } else { Err(ErrorCode::NotLeaderOrFollower) }
     };

@@ -93,8 +93,10 @@ fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
         max_level: feature.max,
         ..Default::default()
     });
+    let degraded = ctx.controller().degraded_reason(id, broker.epoch).filter(|_| !broker.fenced);
     DescribedBroker {
         broker_id: id.0,
+        degraded_reason: degraded.map(|it| Str::from(it.name())).unwrap_or_default(),
         broker_epoch: broker.epoch,
         host,
         port,

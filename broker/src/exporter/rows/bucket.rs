@@ -5,23 +5,23 @@ use super::seconds;
 metrics! {
     /// Bytes in segments of tiered topics that are not yet uploaded, including active segments.
     Gauge bucket_backlog_bytes() = |scrape, out| {
-        if scrape.exporter.tiers.is_enabled() {
-            out.value(scrape.logs.backlog.bytes);
+        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+            out.value(logs.backlog.bytes);
         }
     };
 
     /// Segments of tiered topics that are not yet uploaded.
     Gauge bucket_backlog_segments() = |scrape, out| {
-        if scrape.exporter.tiers.is_enabled() {
-            out.value(scrape.logs.backlog.segments);
+        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+            out.value(logs.backlog.segments);
         }
     };
 
     /// Age of the oldest record of a tiered topic that is not yet uploaded. This is the window of
     /// data that would be lost if all disks failed.
     Gauge bucket_lag_seconds() = |scrape, out| {
-        if scrape.exporter.tiers.is_enabled() {
-            let since = scrape.logs.backlog.since_ms.unwrap_or(scrape.now.wall_ms);
+        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+            let since = logs.backlog.since_ms.unwrap_or(scrape.now.wall_ms);
             out.value(seconds((scrape.now.wall_ms - since).max(0)));
         }
     };
@@ -29,8 +29,8 @@ metrics! {
     /// How long the oldest pending segment is past its upload deadline
     /// (`klamm.remote.copy.max.lag.ms`, `remote.copy.lag.ms`); 0 if no upload is overdue.
     Gauge bucket_overdue_seconds() = |scrape, out| {
-        if scrape.exporter.tiers.is_enabled() {
-            out.value(seconds(scrape.logs.backlog.overdue_ms));
+        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+            out.value(seconds(logs.backlog.overdue_ms));
         }
     };
 

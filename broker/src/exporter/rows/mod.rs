@@ -14,6 +14,7 @@ mod bucket;
 mod client_metrics;
 mod cluster;
 mod groups;
+mod health;
 mod mirrors;
 mod process;
 mod replication;
@@ -46,6 +47,7 @@ pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Topics", rows: topics::ROWS },
     Section { title: "Replication", rows: replication::ROWS },
     Section { title: "Cluster", rows: cluster::ROWS },
+    Section { title: "Health", rows: health::ROWS },
     Section { title: "Consumer groups", rows: groups::ROWS },
     Section { title: "Share groups", rows: share::ROWS },
     Section { title: "Transactions", rows: transactions::ROWS },

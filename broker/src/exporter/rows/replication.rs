@@ -16,7 +16,11 @@ metrics! {
     Gauge under_min_isr_partitions() = |scrape, out| out.value(scrape.health.under_min_isr);
 
     /// Maximum follower lag, in records, across the partitions led by this broker.
-    Gauge replica_lag_records() = |scrape, out| out.value(scrape.logs.replica_lag);
+    Gauge replica_lag_records() = |scrape, out| {
+        if let Some(logs) = &scrape.logs {
+            out.value(logs.replica_lag);
+        }
+    };
 
     /// Bytes replicated from other brokers.
     Counter replication_received_bytes_total() = |scrape, out| {

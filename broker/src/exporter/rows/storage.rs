@@ -61,18 +61,22 @@ metrics! {
     };
 
     /// Logs that could not be opened.
-    Gauge offline_logs() = |scrape, out| out.value(scrape.logs.offline_logs.len());
+    Gauge offline_logs() = |scrape, out| {
+        if let Some(logs) = &scrape.logs {
+            out.value(logs.offline_logs.len());
+        }
+    };
 
     /// 1 for each log that could not be opened. At most 1,000 are listed.
     Gauge log_offline(topic, partition) = |scrape, out| {
-        for log in scrape.logs.offline_logs.iter().take(LISTED_MAX) {
+        for log in scrape.logs.iter().flat_map(|it| &it.offline_logs).take(LISTED_MAX) {
             out.add(&[&log.topic, &log.partition.to_string()], 1u64);
         }
     };
 
     /// 1 for each log in which a read found a corrupt batch that is still there. At most 1,000 are listed.
     Gauge log_damaged(topic, partition) = |scrape, out| {
-        for log in scrape.logs.corrupt_logs.iter().take(LISTED_MAX) {
+        for log in scrape.logs.iter().flat_map(|it| &it.corrupt_logs).take(LISTED_MAX) {
             out.add(&[&log.topic, &log.partition.to_string()], 1u64);
         }
     };

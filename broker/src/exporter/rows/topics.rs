@@ -23,22 +23,22 @@ metrics! {
 
     /// Size on disk of a topic's partitions led by this broker. Excludes follower replicas.
     Gauge topic_log_bytes(topic) = |scrape, out| {
-        scrape.topics.iter().for_each(|topic| out.add(&[&topic.name], topic.logs.bytes));
+        scrape.topic_logs().for_each(|(topic, logs)| out.add(&[topic], logs.bytes));
     };
 
     /// Segments of a topic's partitions led by this broker.
     Gauge topic_log_segments(topic) = |scrape, out| {
-        scrape.topics.iter().for_each(|topic| out.add(&[&topic.name], topic.logs.segments));
+        scrape.topic_logs().for_each(|(topic, logs)| out.add(&[topic], logs.segments));
     };
 
     /// Sum of the log start offsets of a topic's partitions led by this broker.
     Gauge topic_log_start_offset(topic) = |scrape, out| {
-        scrape.topics.iter().for_each(|topic| out.add(&[&topic.name], topic.logs.start));
+        scrape.topic_logs().for_each(|(topic, logs)| out.add(&[topic], logs.start));
     };
 
     /// Sum of the log end offsets of a topic's partitions led by this broker. Subtract the start
     /// offsets to get the record count of an uncompacted topic.
     Gauge topic_log_end_offset(topic) = |scrape, out| {
-        scrape.topics.iter().for_each(|topic| out.add(&[&topic.name], topic.logs.end));
+        scrape.topic_logs().for_each(|(topic, logs)| out.add(&[topic], logs.end));
     };
 }

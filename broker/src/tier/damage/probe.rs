@@ -44,7 +44,7 @@ pub(crate) async fn request_repairs(manager: &RemoteLogManager) {
         if tiers.is_enabled()
             && !tiers.damage.markers.was_listed()
             && tiers.clock.tick() >= list_at
-            && replicas.membership.may_lead(replicas.now())
+            && replicas.membership.lease.is_valid(replicas.now())
         {
             list_at = tiers.clock.tick() + LISTING_TTL;
             tiers.in_time(tiers.read_damage_markers(LISTING_TTL)).await;

@@ -3,6 +3,7 @@
 use client::Admin;
 use client::admin::{BrokerDetails, DrainMode, ImpactKind, LeaseDescription, RestartImpact};
 use serde::Serialize;
+use wire::private::health::DegradedReason;
 
 use crate::failure::Failure;
 use crate::options::ConnectionArgs;
@@ -134,6 +135,8 @@ struct BrokerRow {
     address: String,
     rack: Option<String>,
     state: &'static str,
+    /// Why the broker is degraded, as in the metric's label.
+    degraded: Option<&'static str>,
     controller: bool,
     voter: bool,
     cordoned: bool,
@@ -161,6 +164,7 @@ impl From<BrokerDetails> for BrokerRow {
                 (false, true) => "stopping",
                 (false, false) => "up",
             },
+            degraded: broker.degraded.map(DegradedReason::label),
             controller: broker.is_controller,
             voter: broker.is_voter,
             cordoned: broker.is_cordoned,
@@ -183,6 +187,7 @@ impl BrokerRow {
     /// blocks its drain.
     fn notes(&self) -> String {
         let mut notes = Vec::new();
+        notes.extend(self.degraded.map(|reason| format!("degraded ({reason})")));
         if self.controller {
             notes.push("controller".to_owned());
         }

@@ -80,7 +80,8 @@ pub(super) fn brokers(facts: &Facts) -> SortableTable {
             optional(row.volume_percent.map(|it| it as f64), |it| format!("{it:.0} %")),
         ];
         let is_full = row.volume_percent.is_some_and(|percent| percent >= 90);
-        let is_alert = row.state == "down" || row.in_sync < row.replicas || is_full;
+        let is_alert =
+            matches!(row.state, "down" | "degraded") || row.in_sync < row.replicas || is_full;
         Row { cells, is_alert }
     };
     SortableTable { heading, rows: rows::brokers(facts).into_iter().map(row).collect() }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use wire::private::health::DegradedReason;
 use wire::private::{BalanceOperation, LeaseOperation};
 use wire::validate_config::request::ConfigToValidate;
 use wire::{
@@ -87,6 +88,8 @@ pub struct BrokerDetails {
     pub is_fenced: bool,
     /// Whether the broker is shutting down.
     pub is_stopping: bool,
+    /// Why the controller has demoted the broker, if it has.
+    pub degraded: Option<DegradedReason>,
     /// Whether the broker is excluded from new replica assignments.
     pub is_cordoned: bool,
     /// Whether the broker is a quorum voter.
@@ -483,6 +486,7 @@ fn parse_broker_details(
         rack: broker.rack.as_ref().map(ToString::to_string),
         is_fenced: broker.is_fenced,
         is_stopping: broker.is_stopping,
+        degraded: DegradedReason::parse(&broker.degraded_reason),
         is_cordoned: broker.is_cordoned,
         is_voter: broker.is_voter,
         is_controller: broker.is_controller,

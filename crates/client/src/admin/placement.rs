@@ -87,6 +87,7 @@ mod tests {
             rack: Some(rack.to_owned()),
             is_fenced: false,
             is_stopping: false,
+            degraded: None,
             is_cordoned: false,
             is_voter: true,
             is_controller: false,

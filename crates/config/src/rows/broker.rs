@@ -233,6 +233,12 @@ settings! {
         /// applies to all brokers.
         broker_session_timeout_ms: i32 = row("broker.session.timeout.ms", Kind::Int, "1500")
             .valid(Validator::Between(100, 600_000));
+        /// Whether the controller moves leaderships away from a broker whose disk, shards or network
+        /// stall while those of its peers do not.
+        broker_demotion_enable: bool = row("klamm.broker.demotion.enable", Kind::Boolean, "true").cluster_wide();
+        /// A broker is degraded once it has stalled for this long, at once or within ten seconds.
+        broker_stall_timeout_ms: i32 = row("klamm.broker.stall.timeout.ms", Kind::Int, "3000")
+            .valid(Validator::Between(1000, 600_000)).cluster_wide();
         /// A follower that has not caught up with its leader for this long is out of sync.
         replica_lag_time_max_ms: i64 =
             row("replica.lag.time.max.ms", Kind::Long, "10000").valid(Validator::AtLeast(1)).cluster_wide();

@@ -57,6 +57,12 @@ impl MetricsPage {
         broker.delayed_batches = self.gauge("klamm_disk_delayed_batches_total");
         broker.disk_delay_percent = self.percent("klamm_disk_delay_ratio");
         broker.disk_saturation_percent = self.percent("klamm_disk_saturation_ratio");
+        broker.disk_stall_ms = self.millis("klamm_disk_stall_seconds");
+        broker.shard_stall_ms = self.millis("klamm_shard_stall_seconds");
+        broker.flush_running_ms = self.millis("klamm_flush_running_seconds");
+        let down = self.samples("klamm_peer_up").filter(|(_, is_up)| *is_up == 0.0);
+        broker.unreachable_peers =
+            down.filter_map(|(labels, _)| label(labels, "peer")?.parse().ok()).collect();
         broker.is_journal_damaged = self.gauge("klamm_journal_damaged").map(|it| it > 0);
         broker.open_files = self.gauge("klamm_process_open_fds");
         broker.open_files_max = self.gauge("klamm_process_max_fds");
@@ -106,6 +112,10 @@ impl MetricsPage {
 
     fn percent(&self, metric: &str) -> Option<u64> {
         self.value(metric).map(|ratio: f64| (ratio * 100.0).round() as u64)
+    }
+
+    fn millis(&self, metric: &str) -> Option<i64> {
+        self.value(metric).map(|seconds: f64| (seconds * 1000.0) as i64)
     }
 
     fn value<T: std::str::FromStr>(&self, metric: &str) -> Option<T> {

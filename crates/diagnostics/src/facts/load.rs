@@ -10,6 +10,7 @@ use client::{Admin, Broker, Error, Isolation, PartitionMetadata, TopicPartition}
 use futures_util::future::join_all;
 use wire::ErrorCode;
 
+use super::deadline::Deadline;
 use super::{
     BrokerFacts, Facts, GroupFacts, MemberFacts, OffsetFacts, PartitionFacts, StorageFacts,
     TopicFacts,
@@ -20,6 +21,7 @@ use super::{
 /// # Errors
 /// Fails if no broker returns the metadata.
 pub async fn load(admin: &Admin, max_groups: usize) -> Result<Facts, Error> {
+    let deadline = Deadline::start(admin);
     let metadata = admin.topics(None).await?;
     let clock = &admin.cluster().world().clock;
     let broker = |(id, broker): (&i32, &Broker)| (*id, serving_broker(broker));
@@ -40,15 +42,16 @@ pub async fn load(admin: &Admin, max_groups: usize) -> Result<Facts, Error> {
         topics: metadata.topics.iter().map(topic).collect(),
         ..Facts::default()
     };
-    add_storage(admin, &mut facts).await;
+    deadline.add(&mut facts, "disk usage", async |it| add_storage(admin, it).await).await;
     // Read committed offsets before end offsets, so that they exceed the end only if records were
     // lost.
-    add_groups(admin, max_groups, &mut facts).await;
-    add_offsets(admin, OffsetSpec::Latest, &mut facts, |partition_facts, end| {
-        partition_facts.end = Some(end);
-    })
-    .await;
-    super::transactions::add_markers(admin, &mut facts).await;
+    let groups = async |it: &mut Facts| add_groups(admin, max_groups, it).await;
+    facts.lacks_groups |= !deadline.add(&mut facts, "consumer groups", groups).await;
+    let ends = async |facts: &mut Facts| {
+        add_offsets(admin, OffsetSpec::Latest, facts, |it, end| it.end = Some(end)).await;
+        super::transactions::add_markers(admin, facts).await;
+    };
+    deadline.add(&mut facts, "partition offsets", ends).await;
     Ok(facts)
 }
 

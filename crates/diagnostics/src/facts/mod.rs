@@ -13,6 +13,8 @@
 //! | `growth.rs` | records produced and consumed between two samples |
 //! | `rows.rs` | a summary row for each broker, topic and group |
 //! | `http.rs` | a broker's `/metrics` page and clock offset |
+//! | `listeners.rs` | whether each advertised address accepts connections |
+//! | `deadline.rs` | the time limit of the collection |
 //!
 //! Facts contain no diagnoses; those are in `findings/`.
 
@@ -23,10 +25,13 @@ use crds::cluster::ClusterReason;
 use crds::conditions::{self, READY};
 use crds::{Condition, Resource};
 use serde::{Deserialize, Serialize};
+use wire::private::health::DegradedReason;
 
 pub mod access;
+mod deadline;
 mod growth;
 pub mod http;
+pub mod listeners;
 mod load;
 pub mod mirrors;
 mod owners;
@@ -57,6 +62,8 @@ pub struct Facts {
     pub cluster_id: String,
     /// The active controller, if one is known.
     pub controller: Option<i32>,
+    /// The error of a request that no active controller has answered, although a broker responds.
+    pub controller_error: Option<String>,
     /// The nodes, by id.
     pub brokers: BTreeMap<i32, BrokerFacts>,
     /// The topics, including internal ones, by name.
@@ -115,6 +122,18 @@ pub struct BrokerFacts {
     pub is_serving: bool,
     /// Whether the broker is draining, cordoned or about to stop.
     pub is_leaving: bool,
+    /// The name of the reason for which the controller has demoted it, if it has.
+    pub degraded: Option<String>,
+    /// How long its probes have waited for its disk.
+    pub disk_stall_ms: Option<i64>,
+    /// How long they have waited for its slowest shard.
+    pub shard_stall_ms: Option<i64>,
+    /// The age of its oldest flush in progress.
+    pub flush_running_ms: Option<i64>,
+    /// The nodes that do not answer its probes.
+    pub unreachable_peers: BTreeSet<i32>,
+    /// The listeners whose advertised address accepts no connection, each with the error.
+    pub closed_listeners: BTreeMap<String, String>,
     /// Whether all of its replicas are being moved away.
     pub is_draining: bool,
     /// Why its drain cannot finish.
@@ -378,6 +397,13 @@ impl Facts {
     pub fn per_second(&self, count: Option<i64>) -> Option<f64> {
         let seconds = self.watched_ms as f64 / 1000.0;
         count.filter(|_| seconds > 0.0).map(|count| count as f64 / seconds)
+    }
+}
+
+impl BrokerFacts {
+    /// Returns why the broker is degraded, if it is.
+    pub fn degraded_reason(&self) -> Option<DegradedReason> {
+        DegradedReason::parse(self.degraded.as_deref()?)
     }
 }
 

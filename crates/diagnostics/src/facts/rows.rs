@@ -12,7 +12,7 @@ use super::{BrokerFacts, Facts, GroupFacts, PartitionFacts, TopicFacts};
 pub struct BrokerRow {
     /// The node id.
     pub id: i32,
-    /// Whether it is up, down or out of service.
+    /// Whether it is up, down, degraded or out of service.
     pub state: &'static str,
     /// Whether it is the active controller.
     pub controller: bool,
@@ -110,6 +110,7 @@ fn broker_row(facts: &Facts, id: i32, broker: &BrokerFacts) -> BrokerRow {
     let mut row = BrokerRow { id, controller: facts.controller == Some(id), ..Default::default() };
     row.state = match broker {
         BrokerFacts { is_up: false, .. } => "down",
+        BrokerFacts { degraded: Some(_), .. } => "degraded",
         BrokerFacts { is_leaving: true, .. } => "leaving",
         BrokerFacts { is_serving: false, .. } => "controller",
         BrokerFacts { .. } => "up",

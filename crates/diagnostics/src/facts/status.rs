@@ -12,7 +12,9 @@ use client::admin::{
 };
 use client::{Admin, Error, TopicPartition};
 use futures_util::StreamExt;
+use futures_util::future::{join_all, join3};
 
+use super::deadline::Deadline;
 use super::load::{add_offsets, load};
 use super::{
     BrokerFacts, Facts, LeaseFacts, LevelFacts, OffsetFacts, PartitionFacts, TopicFacts, VoterFacts,
@@ -29,7 +31,7 @@ const ALWAYS_COLLECTED: [&str; 6] = [
 ];
 
 /// Takes two samples, `watch` apart, and adds everything else that the Kafka API reports. `on_progress` receives the elapsed
-/// time once a second.
+/// time once a second. Each sample and the rest take at most three request timeouts.
 ///
 /// # Errors
 /// No broker returns the cluster metadata.
@@ -43,39 +45,69 @@ pub async fn gather(
         before = Some(load(admin, usize::MAX).await?);
         wait(admin, watch, on_progress).await;
     }
-    let mut facts = load(admin, usize::MAX).await?;
+    // Ask the controller at the same time, because without one each request takes its whole timeout.
+    let (sample, voters, brokers) =
+        Box::pin(join3(load(admin, usize::MAX), admin.describe_voters(), admin.describe_brokers()))
+            .await;
+    let mut facts = sample?;
     if let Some(before) = before {
         facts.compare(&before);
     }
-    super::add_starts(admin, &mut facts).await;
-    add_reassignments(admin, &mut facts).await;
-    super::mirrors::add(admin, &mut facts).await;
-    super::owners::add(admin, &mut facts).await;
-    super::transactions::add_open(admin, &mut facts).await;
-    add_topic_settings(admin, &mut facts).await;
-    if facts.topics.values().any(TopicFacts::is_tiered) {
-        let set = |partition: &mut PartitionFacts, start| partition.local_start = Some(start);
-        add_offsets(admin, OffsetSpec::EarliestLocal, &mut facts, set).await;
-    }
-    add_broker_settings(admin, &mut facts).await;
-    add_throttled_topics(admin, &mut facts).await;
-    super::access::add(admin, &mut facts).await;
-    match admin.describe_voters().await {
+    match voters {
         Ok(voters) => facts.voters = voters.into_iter().map(voter).collect(),
+        Err(error) if has_no_response(&error) && brokers.is_err() => {
+            facts.controller = None;
+            facts.controller_error = Some(error.to_string());
+        }
         Err(error) => facts.record_unknown("the metadata quorum", &error),
     }
-    match add_brokers(admin, &mut facts).await {
-        Ok(()) => {
-            add_maintenance(admin, &mut facts).await;
-            add_time_lags(admin, &mut facts).await;
+    match &brokers {
+        Ok(brokers) => brokers.iter().for_each(|details| add_broker(&mut facts, details)),
+        Err(error) if facts.controller_error.is_some() => {
+            facts.record_unknown("broker states, feature levels and tiered storage", error);
         }
         Err(error) => facts.record_unknown(
             "broker states, feature levels and tiered storage (requires an internal Klamm \
              listener)",
-            &error,
+            error,
         ),
     }
+    let deadline = Deadline::start(admin);
+    add_from_brokers(admin, &deadline, &mut facts).await;
+    if facts.controller_error.is_none() {
+        deadline
+            .add(&mut facts, "reassignments", async |it| add_reassignments(admin, it).await)
+            .await;
+        deadline.add(&mut facts, "mirrors", async |it| super::mirrors::add(admin, it).await).await;
+    }
+    if brokers.is_ok() {
+        deadline.add(&mut facts, "maintenance", async |it| add_maintenance(admin, it).await).await;
+        deadline.add(&mut facts, "time lags", async |it| add_time_lags(admin, it).await).await;
+    }
     Ok(facts)
+}
+
+fn has_no_response(error: &Error) -> bool {
+    matches!(error, Error::TimedOut { .. } | Error::Disconnected { .. } | Error::Unreachable { .. })
+}
+
+/// Adds what needs no controller. What any broker can tell comes before what each one has to.
+async fn add_from_brokers(admin: &Admin, deadline: &Deadline, facts: &mut Facts) {
+    deadline.add(facts, "topic settings", async |it| add_topic_settings(admin, it).await).await;
+    deadline.add(facts, "owners", async |it| super::owners::add(admin, it).await).await;
+    deadline.add(facts, "ACLs and quotas", async |it| super::access::add(admin, it).await).await;
+    deadline.add(facts, "broker settings", async |it| add_broker_settings(admin, it).await).await;
+    let starts = async |facts: &mut Facts| {
+        super::add_starts(admin, facts).await;
+        if facts.topics.values().any(TopicFacts::is_tiered) {
+            let set = |partition: &mut PartitionFacts, start| partition.local_start = Some(start);
+            add_offsets(admin, OffsetSpec::EarliestLocal, facts, set).await;
+        }
+    };
+    deadline.add(facts, "log starts", starts).await;
+    let transactions = async |it: &mut Facts| super::transactions::add_open(admin, it).await;
+    deadline.add(facts, "open transactions", transactions).await;
+    deadline.add(facts, "traffic", async |it| add_throttled_topics(admin, it).await).await;
 }
 
 async fn wait(admin: &Admin, watch: Duration, on_progress: impl Fn(Duration)) {
@@ -117,8 +149,11 @@ async fn add_topic_settings(admin: &Admin, facts: &mut Facts) {
 
 async fn add_broker_settings(admin: &Admin, facts: &mut Facts) {
     let serving = facts.brokers.iter().filter(|(_, broker)| broker.is_serving);
-    for id in serving.map(|(id, _)| *id).collect::<Vec<_>>() {
-        match admin.describe_configs(&ConfigResource::Broker(Some(id)), false).await {
+    let requests = serving.map(async |(id, _)| {
+        (*id, admin.describe_configs(&ConfigResource::Broker(Some(*id)), false).await)
+    });
+    for (id, result) in join_all(requests).await {
+        match result {
             Ok(settings) => {
                 if let Some(broker) = facts.brokers.get_mut(&id) {
                     broker.settings =
@@ -183,6 +218,7 @@ fn add_broker(facts: &mut Facts, details: &BrokerDetails) {
         ..BrokerFacts::default()
     });
     broker.is_up = !details.is_fenced;
+    broker.degraded = details.degraded.map(|it| it.name().to_owned());
     broker.is_leaving =
         details.is_stopping || details.is_cordoned || details.drain != DrainMode::None;
     broker.is_draining = details.drain == DrainMode::All;

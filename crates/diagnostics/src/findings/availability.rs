@@ -20,7 +20,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             under_min_isr.push(name);
         } else if !partition.is_moving {
             let missing = partition.replicas.iter().filter(|id| !partition.isr.contains(id));
-            for id in missing.filter(|id| !facts.is_restarting(**id)) {
+            let is_degraded = |id| facts.brokers.get(id).is_some_and(|it| it.degraded.is_some());
+            for id in missing.filter(|id| !facts.is_restarting(**id) && !is_degraded(*id)) {
                 out_of_sync.entry(*id).or_default().push(name.clone());
             }
         }

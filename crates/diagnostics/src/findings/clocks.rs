@@ -18,8 +18,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         let skew = text::age((ahead_ms - reference).abs());
         let direction = if ahead_ms > reference { "ahead" } else { "behind" };
         let problem = format!(
-            "the clock of broker {id} is {skew} {direction}, so retention deletes records at the \
-                 wrong time"
+            "the clock of broker {id} is {skew} {direction}, so its log has wrong times, and so \
+             may retention unless most nodes agree"
         );
         let remedy = "synchronize its clock with NTP (chrony or systemd-timesyncd)";
         Finding::new(Urgency::Soon, "clock-off", problem, remedy)

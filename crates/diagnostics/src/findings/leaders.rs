@@ -13,8 +13,9 @@ const MAX_SKEW_RATIO: f64 = 0.5;
 const AUTO_REBALANCE: &str = "auto.leader.rebalance.enable";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    // Skew is expected while a broker is down, leaving or restarting.
-    if facts.brokers.values().any(|it| !it.is_up || it.is_leaving) || facts.is_rolling() {
+    // Skew is expected while a broker is down, degraded, leaving or restarting.
+    let is_away = |it: &BrokerFacts| !it.is_up || it.degraded.is_some() || it.is_leaving;
+    if facts.brokers.values().any(is_away) || facts.is_rolling() {
         return Vec::new();
     }
     let serving = facts.brokers.iter().filter(|(_, it)| it.is_serving);

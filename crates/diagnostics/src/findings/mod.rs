@@ -3,6 +3,7 @@
 //!
 //! | File | Checks for |
 //! | --- | --- |
+//! | `health.rs` | no controller; degraded, stalled or unreachable brokers |
 //! | `availability.rs` | offline and under-replicated partitions |
 //! | `logs.rs` | logs that a broker cannot open or read |
 //! | `replicas.rs` | unsafe replication settings |
@@ -40,6 +41,7 @@ mod disks;
 #[cfg(test)]
 mod fixtures;
 mod groups;
+mod health;
 mod leaders;
 mod logs;
 mod memory;
@@ -115,6 +117,7 @@ impl Finding {
 /// Runs all checks and returns their findings, the most urgent first.
 pub fn findings(facts: &Facts) -> Vec<Finding> {
     let checks: [fn(&Facts) -> Vec<Finding>; _] = [
+        health::find,
         availability::find,
         logs::find,
         resources::find,

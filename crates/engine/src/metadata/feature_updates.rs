@@ -255,6 +255,8 @@ fn update_optional_feature(
 /// names, and the history of mirrors.
 fn dispensable_state(image: &Image, level: i16) -> Vec<Record> {
     let mut records = mirror_history_removals(image, level);
+    let returns = image.degradations().map(|(id, _)| Record::Degraded { id, degradation: None });
+    records.extend(returns.filter(|record| record.level() > level));
     if level >= LEVEL_PROTECTION {
         return records;
     }

@@ -58,6 +58,8 @@ pub(super) const LEVEL_MIRROR_HISTORY: i16 = 9;
 /// Adds the group settings with [`QUEUE_SETTINGS`], which an older leader would ignore.
 pub(super) const LEVEL_QUEUE_WAITS: i16 = 9;
 const QUEUE_SETTINGS: &str = "klamm.share.";
+/// Adds [`Record::Degraded`].
+pub(super) const LEVEL_DEGRADED_BROKERS: i16 = 10;
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +72,7 @@ pub struct Feature {
 
 /// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_MIRROR_HISTORY },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_DEGRADED_BROKERS },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },

@@ -19,15 +19,15 @@ use crate::tier::{ManifestPointer, ObjectId};
 
 /// A metadata image and the records that produced it.
 #[derive(Debug)]
-pub(super) struct Cluster {
-    pub(super) image: Image,
+pub(crate) struct Cluster {
+    pub(crate) image: Image,
     pub(super) settings: Settings,
     pub(super) log: Vec<Record>,
 }
 
 impl Cluster {
     /// Creates a cluster with live brokers 1 to `brokers`.
-    pub(super) fn with_brokers(brokers: i32) -> Self {
+    pub(crate) fn with_brokers(brokers: i32) -> Self {
         let settings = Settings::resolve(Properties::new()).unwrap();
         let mut cluster = Self { image: Image::default(), settings, log: Vec::new() };
         for id in 1..=brokers {
@@ -165,7 +165,7 @@ impl Cluster {
 
     /// Runs a decision, round-trips its records through the codec, applies them and checks the
     /// invariants.
-    pub(super) fn run<R>(&mut self, decide: impl FnOnce(Controller<'_>) -> Decision<R>) -> R {
+    pub(crate) fn run<R>(&mut self, decide: impl FnOnce(Controller<'_>) -> Decision<R>) -> R {
         let controller = Controller::new(&self.image, &self.settings);
         let Decision { records, reply } = decide(controller);
         let level = self.image.metadata_version();

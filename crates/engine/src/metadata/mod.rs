@@ -27,7 +27,7 @@ mod image;
 mod incarnation;
 mod internal;
 #[cfg(test)]
-mod invariants_test;
+pub(crate) mod invariants_test;
 mod maintenance;
 mod mirrors;
 mod names;
@@ -40,7 +40,7 @@ mod topic_settings;
 mod topics;
 
 pub use brokers::{
-    ClusterControl, ForgetBrokerError, Heartbeat, HeartbeatReply, ProducerIdBlock,
+    ClusterControl, DegradedBroker, ForgetBrokerError, Heartbeat, HeartbeatReply, ProducerIdBlock,
     RegisterBrokerError, Registration, UnregisterBrokerError,
 };
 pub use capacity::{BrokerSpace, Capacities, Disks, NoRoom, ReplicaSize};
@@ -60,10 +60,10 @@ pub use features::{
     TRANSACTION_VERSION,
 };
 pub use image::{
-    Adoption, Broker, BrokerLoad, CommonEnd, Deletion, Drain, FormerMirror, FormerName, Image,
-    Lease, LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink, MirrorPart, NameHistory,
-    Partition, ProducerIdJump, Promotion, TombstoneRetention, Topic, TopicChange, UnknownBroker,
-    broker_loads, deleted_name, visible_name,
+    Adoption, Broker, BrokerLoad, CommonEnd, Degradation, Deletion, Drain, FormerMirror,
+    FormerName, Image, Lease, LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink,
+    MirrorPart, NameHistory, Partition, ProducerIdJump, Promotion, TombstoneRetention, Topic,
+    TopicChange, UnknownBroker, broker_loads, deleted_name, visible_name,
 };
 pub use incarnation::{
     ClusterIncarnation, IncarnationControl, RestoreError, RestoreSource, RestoredTopic,

@@ -12,12 +12,13 @@ use crate::security::SecurityRecord;
 use crate::tier::ManifestPointer;
 
 use super::features::{
-    LEVEL_ADDED_RESOURCES, LEVEL_INITIAL, LEVEL_MAINTENANCE, LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS,
-    LEVEL_PROTECTION, LEVEL_SECURITY, LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
+    LEVEL_ADDED_RESOURCES, LEVEL_DEGRADED_BROKERS, LEVEL_INITIAL, LEVEL_MAINTENANCE,
+    LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LEVEL_PROTECTION, LEVEL_SECURITY, LEVEL_TIERED_STORAGE,
+    LEVEL_UNCLEAN_RECOVERY,
 };
 use super::image::{
-    Broker, Drain, FormerMirror, Lease, LinkHistory, Mirror, MirrorHistory, MirrorLink,
-    NameHistory, Partition, ProducerIdJump,
+    Broker, Degradation, Drain, FormerMirror, Lease, LinkHistory, Mirror, MirrorHistory,
+    MirrorLink, NameHistory, Partition, ProducerIdJump,
 };
 use super::incarnation::ClusterIncarnation;
 
@@ -71,6 +72,13 @@ pub enum Record {
         id: BrokerId,
         /// The kind of drain, or `None` to cancel it.
         drain: Option<Drain>,
+    },
+    /// Marks a node as degraded, or as healthy again.
+    Degraded {
+        /// The node ID.
+        id: BrokerId,
+        /// Its state, or `None` if it has returned.
+        degradation: Option<Degradation>,
     },
     /// Sets or clears the cluster's disruption lease.
     Lease {
@@ -214,6 +222,7 @@ impl Record {
             | Self::PendingRemoteDeletion { .. }
             | Self::ClusterIncarnation { .. } => LEVEL_TIERED_STORAGE,
             Self::Security(_) => LEVEL_SECURITY,
+            Self::Degraded { .. } => LEVEL_DEGRADED_BROKERS,
             Self::RenameTopic { .. } | Self::Owner { .. } => LEVEL_PROTECTION,
             Self::FormerMirror { .. } => LEVEL_MIRROR_HISTORY,
             Self::Mirror { mirror: Some(mirror), .. }
@@ -258,6 +267,7 @@ impl Record {
             Self::RegisterBroker { id, .. }
             | Self::ChangeBroker { id, .. }
             | Self::UnregisterBroker { id, .. }
+            | Self::Degraded { id, .. }
             | Self::Drain { id, .. } => Some(Subject::Broker(*id)),
             Self::Topic { id, .. } | Self::RemoveTopic { id } | Self::RenameTopic { id, .. } => {
                 Some(Subject::Topic(*id))

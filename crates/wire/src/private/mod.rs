@@ -3,11 +3,13 @@
 //! | Element | Code |
 //! | --- | --- |
 //! | Tagged fields that Klamm adds to Kafka's messages | [`Tag`] |
+//! | Health reports and demotions in heartbeats | [`health`] |
 //! | The operations of TendTier, and their results | [`tier`] |
 //! | The operations of other private APIs | [`LeaseOperation`], [`BalanceOperation`], [`MirrorOperation`](crate::mirror::MirrorOperation) |
 //!
 //! Releases run side by side during an upgrade, so a number never changes its meaning.
 
+pub mod health;
 mod tags;
 pub mod tier;
 

@@ -45,6 +45,16 @@ tags! {
     NearlyFull = 10_010 in BrokerHeartbeatRequest;
     /// The controller's `broker.session.timeout.ms`, in 32 bits.
     SessionTimeout = 10_000 in BrokerHeartbeatResponse;
+    /// A [`HealthReport`](super::health::HealthReport).
+    Health = 10_011 in BrokerHeartbeatRequest;
+    /// A [`Demotion`](super::health::Demotion).
+    Demotion = 10_001 in BrokerHeartbeatResponse;
+    /// The wall-clock time on which a majority of the nodes agrees, in 64 bits.
+    ClusterTime = 10_002 in BrokerHeartbeatResponse, BrokerRegistrationResponse;
+    /// Any bytes, which the response repeats. They show whether a link carries large packets.
+    Padding = 10_000 in FetchMetadataRequest, FetchMetadataResponse;
+    /// The follower has no contact with a controller. The content is its metadata offset, in 64 bits.
+    NoController = 10_000 in FetchRequest;
 
     /// Ranges of objects in the bucket, which a follower gets instead of records (ADR 0038).
     ObjectRanges = 10_000 in fetch::response::PartitionData;

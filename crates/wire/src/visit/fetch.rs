@@ -2,7 +2,7 @@
 
 use super::TopicRef;
 use super::cursor::{Cursor, TagOutcome};
-use crate::{ApiKey, DecodeError, Uuid};
+use crate::{ApiKey, DecodeError, Tag, Uuid};
 
 /// Minimum encoded size of a topic, used to validate array lengths.
 const TOPIC_BYTES_MIN: usize = 3;
@@ -31,6 +31,8 @@ pub struct Fetch<'a> {
     /// The consumer's rack, for fetching from the closest replica (KIP-392); empty if not
     /// specified.
     pub rack_id: &'a str,
+    /// The metadata offset of a follower that has no contact with a controller ([`Tag::NoController`]).
+    pub offset_without_controller: Option<i64>,
     version: i16,
     topics: Cursor<'a>,
     topic_count: usize,
@@ -94,6 +96,7 @@ impl<'a> Fetch<'a> {
             session_id,
             session_epoch,
             rack_id: "",
+            offset_without_controller: None,
             version,
             topics: c,
             topic_count,
@@ -127,6 +130,10 @@ impl<'a> Fetch<'a> {
                     self.replica_id = field.i32()?;
                     self.replica_epoch = field.i64()?;
                     field.skip_tags()?;
+                }
+                _ if tag == Tag::NoController.number() => {
+                    self.offset_without_controller = field.i64().ok();
+                    return Ok(TagOutcome::Skipped);
                 }
                 _ => return Ok(TagOutcome::Skipped),
             }

@@ -12,6 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::World;
 
 mod clock;
+mod closer;
 mod disk;
 mod net;
 mod reclaimer;

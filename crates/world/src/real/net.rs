@@ -5,17 +5,21 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::fd::AsFd;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
+use std::thread;
 use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{self, Handle};
 
+use super::closer::ClosableSocket;
 use super::platform;
 use crate::clock::LocalFuture;
 use crate::disk::File;
-use crate::net::{Incoming, Listener, Net, Stream};
+use crate::net::{Closer, Incoming, Listener, LookupCallback, Net, Stream};
+use crate::sync::lock;
 
 /// The machine's network.
 #[derive(Debug, Default)]
@@ -45,6 +49,21 @@ impl Net for RealNet {
         Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
     }
 
+    fn look_up(&self, host: &str, done: LookupCallback) {
+        // A thread for each lookup, so that a slow one delays no other.
+        let done = Arc::new(Mutex::new(Some(done)));
+        let finish = move |result| {
+            if let Some(done) = lock(&done).take() {
+                done(result);
+            }
+        };
+        let (host, finish_lookup) = (host.to_owned(), finish.clone());
+        let lookup = move || finish_lookup(Self::new().resolve(&host));
+        if let Err(error) = thread::Builder::new().name("lookup".to_owned()).spawn(lookup) {
+            finish(Err(error));
+        }
+    }
+
     fn host_name(&self) -> String {
         rustix::system::uname().nodename().to_string_lossy().into_owned()
     }
@@ -53,7 +72,7 @@ impl Net for RealNet {
         let host = host.to_owned();
         Box::pin(async move {
             let stream = tokio::net::TcpStream::connect((host.as_str(), port)).await?;
-            Ok(Box::new(RealStream::new(stream)?) as Box<dyn Stream>)
+            Ok(Box::new(RealStream::new(ClosableSocket::new(stream))?) as Box<dyn Stream>)
         })
     }
 }
@@ -138,6 +157,7 @@ impl Listener for RealListener {
             match accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer))) {
                 Ok((stream, peer)) => {
                     let peer = canonical(peer);
+                    let stream = ClosableSocket::new(stream);
                     return Poll::Ready(Ok(Box::new(RealIncoming { peer, stream })));
                 }
                 // The client disconnected before the accept, which is not a failure of the
@@ -151,7 +171,7 @@ impl Listener for RealListener {
 
 struct RealIncoming {
     peer: SocketAddr,
-    stream: TcpStream,
+    stream: ClosableSocket<TcpStream>,
 }
 
 impl Incoming for RealIncoming {
@@ -160,15 +180,19 @@ impl Incoming for RealIncoming {
     }
 
     fn open(self: Box<Self>) -> io::Result<Box<dyn Stream>> {
-        let stream = tokio::net::TcpStream::from_std(self.stream)?;
+        let stream = self.stream.convert(tokio::net::TcpStream::from_std)?;
         Ok(Box::new(RealStream::new(stream)?))
+    }
+
+    fn closer(&self) -> Box<dyn Closer> {
+        self.stream.closer()
     }
 }
 
 struct RealStream {
     peer: SocketAddr,
     local: SocketAddr,
-    socket: tokio::net::TcpStream,
+    socket: ClosableSocket<tokio::net::TcpStream>,
     /// The runtime whose reactor watches the socket.
     runtime: runtime::Id,
     /// The last tasks that read and wrote, which may be waiting for that reactor.
@@ -182,7 +206,7 @@ enum Direction {
 }
 
 impl RealStream {
-    fn new(socket: tokio::net::TcpStream) -> io::Result<Self> {
+    fn new(socket: ClosableSocket<tokio::net::TcpStream>) -> io::Result<Self> {
         // Responses are written in full, so Nagle's algorithm would only delay them.
         socket.set_nodelay(true)?;
         let (peer, local) = (canonical(socket.peer_addr()?), canonical(socket.local_addr()?));
@@ -202,11 +226,12 @@ impl RealStream {
             && let Ok(duplicate) = self.socket.as_fd().try_clone_to_owned()
             && let Ok(socket) = tokio::net::TcpStream::from_std(duplicate.into())
         {
-            (self.socket, self.runtime) = (socket, current);
+            self.socket.replace(socket);
+            self.runtime = current;
             self.wakers.iter().for_each(Waker::wake_by_ref);
         }
         self.wakers[direction as usize].clone_from(cx.waker());
-        Pin::new(&mut self.socket)
+        self.socket.pinned()
     }
 }
 
@@ -244,16 +269,16 @@ impl Stream for RealStream {
     fn set_buffer_sizes(&self, send: Option<usize>, receive: Option<usize>) {
         // These are hints: the kernel also rounds and limits them.
         if let Some(bytes) = send {
-            let _ = sockopt::set_socket_send_buffer_size(&self.socket, bytes);
+            let _ = sockopt::set_socket_send_buffer_size(&*self.socket, bytes);
         }
         if let Some(bytes) = receive {
-            let _ = sockopt::set_socket_recv_buffer_size(&self.socket, bytes);
+            let _ = sockopt::set_socket_recv_buffer_size(&*self.socket, bytes);
         }
     }
 
     fn set_reset_on_close(&self, reset: bool) {
         // If the option cannot be set, the connection keeps its previous close behaviour.
-        let _ = sockopt::set_socket_linger(&self.socket, reset.then_some(Duration::ZERO));
+        let _ = sockopt::set_socket_linger(&*self.socket, reset.then_some(Duration::ZERO));
     }
 }
 
@@ -289,7 +314,7 @@ impl AsyncWrite for RealStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(cx)
+        self.socket.pinned().poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -340,7 +365,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let first = runtime();
         let socket = first.block_on(tokio::net::TcpStream::connect(listener.local_addr().unwrap()));
-        let mut stream = first.block_on(async { RealStream::new(socket.unwrap()).unwrap() });
+        let mut stream = first
+            .block_on(async { RealStream::new(ClosableSocket::new(socket.unwrap())).unwrap() });
         stream.set_buffer_sizes(Some(10_000), Some(30_000));
         io::Write::write_all(&mut listener.accept().unwrap().0, &[7]).unwrap();
         drop(first);
@@ -349,10 +375,10 @@ mod tests {
         });
         // Linux doubles the requested sizes.
         assert!(
-            (10_000..=20_000).contains(&sockopt::socket_send_buffer_size(&stream.socket).unwrap())
+            (10_000..=20_000).contains(&sockopt::socket_send_buffer_size(&*stream.socket).unwrap())
         );
         assert!(
-            (30_000..=60_000).contains(&sockopt::socket_recv_buffer_size(&stream.socket).unwrap())
+            (30_000..=60_000).contains(&sockopt::socket_recv_buffer_size(&*stream.socket).unwrap())
         );
     }
 

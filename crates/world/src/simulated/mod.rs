@@ -38,8 +38,8 @@ pub use bucket::{BucketFaults, ResponseHold};
 pub use disk::DiskControl;
 pub use host::HostId;
 
-pub use network::NetFaults;
+pub use network::{HostNetFaults, NetFaults};
 pub use random::SeededRng;
 pub use simulation::{Simulation, SimulationOptions};
-pub use tasks::PoolLatency;
+pub use tasks::{Hang, PoolLatency};
 pub use trace::Trace;

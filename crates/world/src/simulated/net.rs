@@ -13,10 +13,10 @@ use tokio::time::Sleep;
 
 use crate::clock::LocalFuture;
 use crate::disk::File;
-use crate::net::{Incoming, Listener, Net, Stream};
+use crate::net::{Closer, Incoming, Listener, LookupCallback, Net, Stream};
 
 use super::host::{HostId, Process};
-use super::network::{ConnectResult, Endpoint, Network, ReadError};
+use super::network::{ConnectResult, Endpoint, Network, PipeId, ReadError};
 use super::random::digest;
 
 /// The number of connection attempts, one second apart, before a connect times out.
@@ -54,6 +54,18 @@ impl Net for SimulatedNet {
         }))
     }
 
+    fn look_up(&self, host: &str, done: LookupCallback) {
+        let (process, network) = (Arc::clone(&self.process), Arc::clone(&self.network));
+        let host = host.to_owned();
+        let finished_at = process.core.elapsed() + network.name_server_delay(process.host);
+        // Ends with the lookup. It belongs to the process, so that a blocked shard does not delay it.
+        tokio::task::spawn_local(async move {
+            tokio::time::sleep_until(process.core.instant(finished_at)).await;
+            process.record(format_args!("net look up {host}"));
+            done(resolve(process.host, &network, &host).map(|id| vec![id.address()]));
+        });
+    }
+
     fn connect(&self, host: &str, port: u16) -> LocalFuture<io::Result<Box<dyn Stream>>> {
         let (process, network) = (Arc::clone(&self.process), Arc::clone(&self.network));
         let host = host.to_owned();
@@ -79,6 +91,10 @@ async fn connect(
     };
     if !network.lookup_time().is_zero() {
         sleep(network.lookup_time()).await;
+    }
+    let name_server_delay = network.name_server_delay(process.host);
+    if host.parse::<IpAddr>().is_err() && !name_server_delay.is_zero() {
+        sleep(name_server_delay).await;
     }
     let target = resolve(process.host, network, host)?;
     for _ in 0..CONNECT_ATTEMPTS {
@@ -152,6 +168,27 @@ impl Incoming for SimulatedIncoming {
 
     fn open(self: Box<Self>) -> io::Result<Box<dyn Stream>> {
         Ok(Box::new(self.0))
+    }
+
+    fn closer(&self) -> Box<dyn Closer> {
+        let SimulatedStream { process, network, endpoint, .. } = &self.0;
+        let (process, network) = (Arc::clone(process), Arc::clone(network));
+        Box::new(SimulatedCloser { process, network, send: endpoint.send })
+    }
+}
+
+struct SimulatedCloser {
+    process: Arc<Process>,
+    network: Arc<Network>,
+    send: PipeId,
+}
+
+impl Closer for SimulatedCloser {
+    fn close(&self) {
+        if self.process.is_alive() {
+            self.process.record(format_args!("net abort {:?}", self.send));
+            self.network.abort(self.send, self.process.core.elapsed());
+        }
     }
 }
 

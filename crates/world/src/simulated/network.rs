@@ -30,6 +30,10 @@ const PIPE_BYTES_MAX: usize = 256 * 1024;
 /// The maximum number of connections waiting to be accepted on one port. Further ones are refused.
 const BACKLOG_MAX: usize = 256;
 
+/// The time after which a lost packet is sent again. It doubles with each further loss.
+const RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
+const RETRANSMISSIONS_MAX: u32 = 9;
+
 /// The network faults other than blocked links.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetFaults {
@@ -48,6 +52,18 @@ impl Default for NetFaults {
     }
 }
 
+/// The lasting faults of one host's network.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostNetFaults {
+    /// The hosts whose connections to this one carry nothing, as if a firewall had closed its ports
+    /// to them. Its own connections to them work.
+    pub closed_to: BTreeSet<HostId>,
+    /// The probability per 1,000 that a packet to this host is lost and has to be sent again.
+    pub packet_loss: u64,
+    /// The time that each lookup of a name takes on this host.
+    pub name_server_delay: Duration,
+}
+
 /// Identifies one direction of a connection. The ID of the other direction differs in the lowest
 /// bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +72,11 @@ pub(super) struct PipeId(u64);
 impl PipeId {
     fn reverse(self) -> Self {
         Self(self.0 ^ 1)
+    }
+
+    /// Whether the pipe leads to the host that accepted the connection.
+    fn is_to_server(self) -> bool {
+        self.0 & 1 == 0
     }
 }
 
@@ -115,6 +136,7 @@ struct Host {
     powered: bool,
     listening: BTreeMap<u16, ListenQueue>,
     next_port: u16,
+    faults: HostNetFaults,
 }
 
 struct State {
@@ -155,7 +177,8 @@ impl Network {
 
     pub(super) fn add_host(&self, name: Arc<str>) {
         let listening = BTreeMap::new();
-        let host = Host { name, powered: true, listening, next_port: 40_000 };
+        let faults = HostNetFaults::default();
+        let host = Host { name, powered: true, listening, next_port: 40_000, faults };
         lock(&self.state).hosts.push(host);
     }
 
@@ -175,6 +198,18 @@ impl Network {
 
     pub(super) fn set_faults(&self, faults: NetFaults) {
         lock(&self.state).faults = faults;
+    }
+
+    pub(super) fn name_server_delay(&self, host: HostId) -> Duration {
+        lock(&self.state).hosts[host.index()].faults.name_server_delay
+    }
+
+    pub(super) fn set_host_faults(&self, host: HostId, faults: HostNetFaults) {
+        let state = &mut *lock(&self.state);
+        state.hosts[host.index()].faults = faults;
+        for pipe in state.pipes.values_mut().filter(|pipe| pipe.to == host) {
+            wake(&mut pipe.reader);
+        }
     }
 
     pub(super) fn delay(&self) -> Duration {
@@ -287,7 +322,9 @@ impl Network {
         let state = &mut *lock(&self.state);
         let is_blocked =
             state.blocked_links.contains(&(from, to)) || state.blocked_links.contains(&(to, from));
-        if is_blocked || !state.hosts[to.index()].powered {
+        let is_closed = state.hosts[to.index()].faults.closed_to.contains(&from);
+        let is_lost = !state.retransmission_time(to).is_zero();
+        if is_blocked || is_closed || is_lost || !state.hosts[to.index()].powered {
             return ConnectResult::NoResponse;
         }
         let listening = state.hosts[to.index()].listening.get(&port);
@@ -327,7 +364,9 @@ impl Network {
             return Err(ReadError::Broken(io::ErrorKind::ConnectionReset));
         };
         pipe.reader = Some(cx.waker().clone());
-        if state.blocked_links.contains(&(pipe.from, pipe.to)) {
+        let is_closed =
+            id.is_to_server() && state.hosts[pipe.to.index()].faults.closed_to.contains(&pipe.from);
+        if is_closed || state.blocked_links.contains(&(pipe.from, pipe.to)) {
             return Ok(Poll::Pending);
         }
         if let Some((time, packet)) = pipe.packets.front_mut() {
@@ -379,7 +418,8 @@ impl Network {
             return Poll::Ready(Ok(bytes.len()));
         }
         let free_bytes = PIPE_BYTES_MAX - pipe.bytes;
-        let delay = state.delay();
+        let receiver = pipe.to;
+        let delay = state.delay() + state.retransmission_time(receiver);
         let short = bytes.len() > 1 && state.rng.chance(state.faults.short_write, 1000);
         let offered = if short { 1 + state.rng.index(bytes.len() - 1) } else { bytes.len() };
         let pipe = state.pipes.get_mut(&id).expect("the pipe was found above");
@@ -400,6 +440,16 @@ impl Network {
     /// Shuts down the sending side of a pipe.
     pub(super) fn shutdown(&self, id: PipeId, now: Duration) {
         lock(&self.state).shutdown(id, now);
+    }
+
+    /// Resets the connection, and ends the stream that its owner still reads.
+    pub(super) fn abort(&self, send: PipeId, now: Duration) {
+        let state = &mut *lock(&self.state);
+        if let Some(reverse_pipe) = state.pipes.get_mut(&send.reverse()) {
+            reverse_pipe.eof_at = Some(now);
+            wake(&mut reverse_pipe.reader);
+        }
+        state.close_endpoint(send, now, true);
     }
 
     /// Closes the endpoint that sends on this pipe and reads the reverse one.
@@ -440,6 +490,14 @@ impl Pipe {
 impl State {
     fn delay(&mut self) -> Duration {
         self.rng.duration(&self.faults.delay)
+    }
+
+    /// Returns the time that a packet to `host` loses to retransmissions.
+    fn retransmission_time(&mut self, host: HostId) -> Duration {
+        let loss = self.hosts[host.index()].faults.packet_loss;
+        let losses =
+            (0..RETRANSMISSIONS_MAX).take_while(|_| loss > 0 && self.rng.chance(loss, 1000));
+        losses.map(|earlier| RETRANSMISSION_TIMEOUT * (1 << earlier)).sum()
     }
 
     fn pipes_from(&self, host: HostId) -> Vec<PipeId> {

@@ -12,22 +12,22 @@ use std::time::Duration;
 
 use tokio::task::LocalSet;
 
-use crate::World;
 use crate::bucket::Bucket;
 use crate::clock::LocalFuture;
 use crate::supervisor::Policy;
 use crate::sync::lock;
 use crate::tasks::spawn_local;
+use crate::{World, watch};
 
 use super::bucket::{BucketFaults, ResponseHold, SimulatedBucket, Store};
 use super::clock::SimulatedClock;
 use super::disk::{DiskControl, Drive, SimulatedDisk};
 use super::host::{HostId, Process, SimulationCore};
 use super::net::SimulatedNet;
-use super::network::{NetFaults, Network};
+use super::network::{HostNetFaults, NetFaults, Network};
 use super::random::SeededRng;
 use super::rng::SimulatedRng;
-use super::tasks::{PoolLatency, SimulatedTasks};
+use super::tasks::{Hang, PoolLatency, SimulatedTasks};
 use super::trace::Trace;
 
 /// The maximum number of hosts in a simulation.
@@ -70,6 +70,7 @@ struct Host {
     drive: Arc<Drive>,
     skew_ms: Arc<AtomicI64>,
     latency: Arc<Mutex<PoolLatency>>,
+    hang: watch::Sender<Hang>,
     run_count: u64,
     /// The current process and its start time, if there is one.
     process: Option<(Arc<Process>, Duration)>,
@@ -170,6 +171,7 @@ impl Simulation {
             name,
             skew_ms: Arc::default(),
             latency: Arc::default(),
+            hang: watch::channel(Hang::default()).0,
             run_count: 0,
             process: None,
             running: None,
@@ -211,7 +213,11 @@ impl Simulation {
                 network: Arc::clone(&self.inner.network),
             }),
             rng: Arc::new(SimulatedRng::new(Arc::clone(&process))),
-            tasks: Arc::new(SimulatedTasks::new(Arc::clone(&process), Arc::clone(&state.latency))),
+            tasks: Arc::new(SimulatedTasks::new(
+                Arc::clone(&process),
+                Arc::clone(&state.latency),
+                state.hang.subscribe(),
+            )),
         };
         self.with_host(host, world)
     }
@@ -353,7 +359,19 @@ impl Simulation {
         self.with_host(host, |host| *lock(&host.latency) = latency);
     }
 
+    /// Sets which of the host's work hangs.
+    pub fn set_hang(&self, host: HostId, hang: Hang) {
+        self.inner.core.record(&self.name(host), format_args!("fault: {hang:?}"));
+        self.with_host(host, |host| host.hang.send(hang));
+    }
+
     // Network and bucket.
+
+    /// Sets the lasting faults of one host's network.
+    pub fn set_host_net_faults(&self, host: HostId, faults: HostNetFaults) {
+        self.inner.core.record(&self.name(host), format_args!("fault: {faults:?}"));
+        self.inner.network.set_host_faults(host, faults);
+    }
 
     /// Blocks all traffic from one host to another, in that direction only. Bytes in flight arrive
     /// after the link is healed.

@@ -1,18 +1,24 @@
-//! Simulated tasks. Shards are local tasks of the host's process, and pool work runs after a
+//! Simulated tasks. Each shard is a local task of the host's process, and pool work runs after a
 //! virtual delay.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::sync::oneshot;
+use tokio::task::coop::has_budget_remaining;
+use tokio::task::spawn_local;
 
 use crate::clock::LocalFuture;
+use crate::executor::Executor;
 use crate::supervisor::Policy;
 use crate::sync::lock;
-use crate::tasks::{Pool, ShardHandle, Tasks, spawn_local};
+use crate::tasks::{Pool, ShardHandle, ShardMain, Tasks};
+use crate::watch;
 
 use super::host::Process;
 use super::random::SeededRng;
@@ -35,16 +41,57 @@ impl Default for PoolLatency {
     }
 }
 
+/// The work of a host that waits until the fault ends. Calls of the simulated disk take no time, so
+/// a hung disk is simulated by holding up the threads that would call it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Hang {
+    /// The pools whose jobs do not run.
+    pub pools: &'static [Pool],
+    /// Whether the shards do not run.
+    pub shards: bool,
+}
+
 pub(super) struct SimulatedTasks {
     process: Arc<Process>,
     latency: Arc<Mutex<PoolLatency>>,
+    hang: watch::Receiver<Hang>,
     rng: Mutex<SeededRng>,
 }
 
 impl SimulatedTasks {
-    pub(super) fn new(process: Arc<Process>, latency: Arc<Mutex<PoolLatency>>) -> Self {
+    pub(super) fn new(
+        process: Arc<Process>,
+        latency: Arc<Mutex<PoolLatency>>,
+        hang: watch::Receiver<Hang>,
+    ) -> Self {
         let rng = Mutex::new(process.random("pools"));
-        Self { process, latency, rng }
+        Self { process, latency, hang, rng }
+    }
+}
+
+async fn wait_while(hang: &mut watch::Receiver<Hang>, is_held: impl Fn(&Hang) -> bool) {
+    while is_held(&hang.borrow_and_update()) && hang.changed().await.is_ok() {}
+}
+
+/// Runs a shard's tasks until its main one ends.
+async fn run_shard(main: ShardMain, mut hang: watch::Receiver<Hang>) -> Result<(), String> {
+    let (result_tx, mut result_rx) = oneshot::channel();
+    let mut executor = Executor::new(move || {
+        Box::pin(async move {
+            let result = AssertUnwindSafe(async move { main().await }).catch_unwind().await;
+            let _ = result_tx.send(result.map_err(|_| "panicked".to_owned()));
+        })
+    });
+    loop {
+        poll_fn(|cx| executor.poll_ready(cx)).await;
+        wait_while(&mut hang, |it| it.shards).await;
+        let is_idle = executor.run(has_budget_remaining);
+        if let Ok(result) = result_rx.try_recv() {
+            return result;
+        }
+        if !is_idle {
+            tokio::task::yield_now().await;
+        }
     }
 }
 
@@ -53,19 +100,15 @@ impl Tasks for SimulatedTasks {
         2
     }
 
-    fn start_shard(
-        &self,
-        name: String,
-        main: Box<dyn FnOnce() -> LocalFuture<()> + Send>,
-    ) -> ShardHandle {
+    fn start_shard(&self, name: String, main: ShardMain) -> ShardHandle {
         let (handle, exit_tx) = ShardHandle::new();
         self.process.record(format_args!("shard {name} starts"));
-        let process = Arc::clone(&self.process);
+        let (process, hang) = (Arc::clone(&self.process), self.hang.clone());
         spawn_local(async move {
-            let result = AssertUnwindSafe(async move { main().await }).catch_unwind().await;
+            let result = run_shard(main, hang).await;
             process.record(format_args!("shard {name} ends"));
             // The handle may have been dropped.
-            let _ = exit_tx.send(result.map_err(|_| "panicked".to_owned()));
+            let _ = exit_tx.send(result);
         });
         handle
     }
@@ -83,8 +126,10 @@ impl Tasks for SimulatedTasks {
             lock(&self.rng).duration(range)
         };
         let deadline = self.process.core.instant(self.process.core.elapsed() + latency);
+        let mut hang = self.hang.clone();
         spawn_local(async move {
             tokio::time::sleep_until(deadline).await;
+            wait_while(&mut hang, |it| it.pools.contains(&pool)).await;
             work();
         });
     }

@@ -17,7 +17,7 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use sim::campaign::{Totals, Trial};
 use sim::faults::FaultKind;
 use sim::klamm::{Klamm, Workload, has_bucket, replicates_via_bucket};
@@ -107,6 +107,9 @@ fn main() -> ExitCode {
             && args.brokers != 3 =>
         {
             Err(anyhow::anyhow!("this workload needs --brokers 3"))
+        }
+        _ if args.workload == Workload::LastingFaults && args.brokers < 3 => {
+            Err(anyhow::anyhow!("this workload needs --brokers 3 or 5"))
         }
         Some(seed) => run_seed(seed, &args),
         None => run_campaign(&args),
@@ -239,8 +242,9 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
         }
     }
     for seed in &totals.failed_seeds {
-        let workload = format!(" --workload {:?}", args.workload).to_lowercase();
-        let options = format!("--brokers {}{workload} --seed {seed}", args.brokers);
+        let workload = args.workload.to_possible_value().expect("no workload is hidden");
+        let options =
+            format!("--brokers {} --workload {} --seed {seed}", args.brokers, workload.get_name());
         println!("to reproduce: cargo run --profile checked -p sim -- {options} --trace");
     }
     if let Some(property) = &args.until {

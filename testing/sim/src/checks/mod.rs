@@ -20,6 +20,7 @@ mod reads_agree;
 mod reads_intact;
 mod recovers;
 mod replicas_agree;
+mod stays_available;
 mod watermark_monotonic;
 mod workloads;
 
@@ -72,6 +73,23 @@ pub const ALL: [Check; 16] = [
     Check { name: "reads_agree", run: reads_agree::check },
     Check { name: "reads_intact", run: reads_intact::check },
     Check { name: "recovers", run: recovers::check },
+    Check { name: "replicas_agree", run: replicas_agree::check },
+    Check { name: "watermark_monotonic", run: watermark_monotonic::check },
+];
+
+/// The properties of a run in which one broker has a lasting fault.
+pub const LASTING_FAULTS: [Check; 13] = [
+    Check { name: "stays_available", run: stays_available::check },
+    Check { name: "committed_offset_not_lost", run: committed_offset_not_lost::check },
+    Check { name: "converges", run: converges::check },
+    Check { name: "no_acked_loss", run: no_acked_loss::check },
+    Check { name: "no_duplicate", run: no_duplicate::check },
+    Check { name: "nothing_invented", run: nothing_invented::check },
+    Check { name: "offsets_dense", run: offsets_dense::check },
+    Check { name: "one_owner_per_generation", run: one_owner_per_generation::check },
+    Check { name: "order_per_partition", run: order_per_partition::check },
+    Check { name: "reads_agree", run: reads_agree::check },
+    Check { name: "reads_intact", run: reads_intact::check },
     Check { name: "replicas_agree", run: replicas_agree::check },
     Check { name: "watermark_monotonic", run: watermark_monotonic::check },
 ];
@@ -140,6 +158,10 @@ mod test_support {
             "damaged" => Event::CorruptRead { partition, reason: rest.to_owned() },
             "lossy" => Event::Lossy { topic: "t".to_owned() },
             "power" => Event::PowerLost { at: Duration::from_millis(number(rest).into()) },
+            "paused" => {
+                let longest = Duration::from_millis(number(rest).into());
+                Event::Paused { operation: "writes".to_owned(), longest }
+            }
             "healed" => Event::Healed,
             "placed" => {
                 let (replicas, in_sync) = rest.split_once('/').unwrap();

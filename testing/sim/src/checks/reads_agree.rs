@@ -52,6 +52,7 @@ pub(super) fn check(history: &History) -> CheckResult {
             | Event::GroupsEnd(_)
             | Event::Job(..)
             | Event::QueueEnd(_)
+            | Event::Paused { .. }
             | Event::Healed
             | Event::ReplicaState { .. }
             | Event::MaintenanceLeftovers { .. }

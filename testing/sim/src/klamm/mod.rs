@@ -10,7 +10,8 @@
 //! | `rebalance` | replaces them in the workload of consumer and streams groups |
 //! | `queues` | replaces them in the share group workload |
 //! | `recovery` | replaces them and the fault schedule in runs that lose records |
-//! | `mirror` | does the same with a second cluster, which this one copies |
+//! | `lasting` | adds patient clients, and replaces the schedule by one fault that lasts |
+//! | `mirror` | replaces clients and schedule, and adds a second cluster, which this one copies |
 //! | `moves` | reassigns replicas and elects leaders, given several brokers |
 //! | `maintenance` | voter changes, drains, leases, balancing, and adding and removing a broker |
 //! | `bucket` | looks for orphaned and missing objects at the end |
@@ -41,6 +42,7 @@ use crate::runner::{SharedHistory, System};
 
 mod bucket;
 mod group;
+mod lasting;
 mod maintenance;
 mod mirror;
 mod moves;
@@ -90,6 +92,8 @@ pub enum Workload {
     Mirror,
     /// Cut-overs, failovers and reversals between two clusters, while clients run and change things. Needs three brokers.
     Drills,
+    /// The default clients, while one broker has a fault of its disk, network or clock that lasts. Needs three brokers or more.
+    LastingFaults,
 }
 
 /// A cluster of real brokers as the system under test. Create one for each run.
@@ -140,6 +144,55 @@ impl Klamm {
         self.workload == Workload::Records && bucket::has_disk_pressure(seed)
     }
 
+    fn client_context(
+        &self,
+        simulation: &Simulation,
+        history: &SharedHistory,
+    ) -> Rc<ClientContext> {
+        let mut ctx = ClientContext::new(self.brokers, simulation.seed(), Rc::clone(history));
+        if self.has_disk_pressure(simulation.seed()) {
+            ctx.tiering = &bucket::PRESSURE_TOPIC_SETTINGS;
+        }
+        Rc::new(ctx)
+    }
+
+    /// Starts the producers, readers and groups of the default workload.
+    fn start_record_clients(
+        &self,
+        simulation: &Simulation,
+        history: &SharedHistory,
+    ) -> Rc<ClientContext> {
+        let ctx = self.create_record_topics(simulation, history);
+        let start = |name: &str, work: &dyn Fn(World, Rc<ClientContext>) -> LocalFuture<()>| {
+            let host = simulation.add_host(name);
+            simulation.start(host, |world| work(world, Rc::clone(&ctx)));
+        };
+        start("shop-1", &|world, ctx| Box::pin(produce::idempotent(world, ctx)));
+        start("shop-2", &|world, ctx| Box::pin(produce::idempotent(world, ctx)));
+        start("sensor", &|world, ctx| Box::pin(produce::plain(world, ctx)));
+        start("reader", &|world, ctx| Box::pin(read::follow(world, ctx)));
+        start("wanderer", &|world, ctx| Box::pin(read::follow_with_new_clients(world, ctx)));
+        start("worker-1", &|world, ctx| Box::pin(group::run_members(world, ctx)));
+        start("worker-2", &|world, ctx| Box::pin(group::run_members(world, ctx)));
+        start("observer", &|world, ctx| Box::pin(group::poll_offsets(world, ctx)));
+        ctx
+    }
+
+    /// Starts the client that creates the topics of the default workload.
+    fn create_record_topics(
+        &self,
+        simulation: &Simulation,
+        history: &SharedHistory,
+    ) -> Rc<ClientContext> {
+        let ctx = self.client_context(simulation, history);
+        for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
+            ctx.record(Event::ProduceTarget { partition });
+        }
+        let host = simulation.add_host("admin");
+        simulation.start(host, |world| Box::pin(create_topics(world, Rc::clone(&ctx))));
+        ctx
+    }
+
     /// Returns the id of the broker on `host`.
     fn id(&self, host: HostId) -> i32 {
         let hosts = self.hosts.borrow();
@@ -159,6 +212,7 @@ impl System for Klamm {
             Workload::Recovery => &checks::recovery::ALL,
             Workload::Mirror => &checks::mirror::ALL,
             Workload::Drills => &checks::drills::ALL,
+            Workload::LastingFaults => &checks::LASTING_FAULTS,
         }
     }
 
@@ -167,6 +221,7 @@ impl System for Klamm {
             Workload::Recovery => &recovery::FAULTS,
             Workload::Mirror => &mirror::FAULTS,
             Workload::Drills => &mirror::drills::STEPS,
+            Workload::LastingFaults => &lasting::FAULTS,
             _ => &[],
         }
     }
@@ -181,6 +236,7 @@ impl System for Klamm {
             Workload::Recovery => Some(Box::pin(recovery::run(klamm, simulation, history))),
             Workload::Mirror => Some(Box::pin(mirror::run(klamm, simulation, history))),
             Workload::Drills => Some(Box::pin(mirror::drills::run(klamm, simulation, history))),
+            Workload::LastingFaults => Some(Box::pin(lasting::run(klamm, simulation, history))),
             _ => None,
         }
     }
@@ -227,6 +283,7 @@ impl System for Klamm {
             Workload::Groups => rebalance::SETTINGS,
             Workload::Queues => queues::SETTINGS,
             Workload::Recovery => recovery::SETTINGS,
+            Workload::LastingFaults => lasting::SETTINGS,
             Workload::Mirror | Workload::Drills => transactions::SETTINGS,
         };
         let restore = self.is_restoring.get().then_some(("klamm.tier.restore", "true"));
@@ -249,7 +306,14 @@ impl System for Klamm {
             .chain(restore)
             .chain(source)
             .collect();
-        let settings = settings(simulation.seed(), voters, (self.id(host), host), &extra);
+        // Only that workload has a name server that fails.
+        let address_of = |host: HostId| match self.workload {
+            Workload::LastingFaults => simulation.name(host).to_string(),
+            _ => host.address().to_string(),
+        };
+        let voters: Vec<String> = voters.iter().copied().map(address_of).collect();
+        let settings =
+            settings(simulation.seed(), &voters, (self.id(host), &address_of(host)), &extra);
         let (sim, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {
             Box::pin(async move {
@@ -351,39 +415,22 @@ impl System for Klamm {
     }
 
     fn start_clients(&self, simulation: &Simulation, history: &SharedHistory) {
-        let mut ctx = ClientContext::new(self.brokers, simulation.seed(), Rc::clone(history));
-        if self.has_disk_pressure(simulation.seed()) {
-            ctx.tiering = &bucket::PRESSURE_TOPIC_SETTINGS;
-        }
-        let ctx = Rc::new(ctx);
+        let context = || self.client_context(simulation, history);
         match self.workload {
-            Workload::Records => {}
-            Workload::Transactions => return transactions::start(simulation, &ctx),
-            Workload::Undeletes => return undeletes::start(simulation, &ctx),
-            Workload::Groups => return rebalance::start(simulation, &ctx),
-            Workload::Queues => return queues::start(simulation, &ctx),
-            Workload::Recovery | Workload::Mirror | Workload::Drills => {
+            Workload::Records => {
+                let ctx = self.start_record_clients(simulation, history);
+                if self.brokers > 1 {
+                    let mover = simulation.add_host("mover");
+                    simulation.start(mover, |world| Box::pin(moves::reassign_randomly(world, ctx)));
+                }
+            }
+            Workload::Transactions => transactions::start(simulation, &context()),
+            Workload::Undeletes => undeletes::start(simulation, &context()),
+            Workload::Groups => rebalance::start(simulation, &context()),
+            Workload::Queues => queues::start(simulation, &context()),
+            Workload::Recovery | Workload::Mirror | Workload::Drills | Workload::LastingFaults => {
                 unreachable!("its script starts the clients")
             }
-        }
-        for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
-            ctx.record(Event::ProduceTarget { partition });
-        }
-        let start = |name: &str, work: &dyn Fn(World, Rc<ClientContext>) -> LocalFuture<()>| {
-            let host = simulation.add_host(name);
-            simulation.start(host, |world| work(world, Rc::clone(&ctx)));
-        };
-        start("admin", &|world, ctx| Box::pin(create_topics(world, ctx)));
-        start("shop-1", &|world, ctx| Box::pin(produce::idempotent(world, ctx)));
-        start("shop-2", &|world, ctx| Box::pin(produce::idempotent(world, ctx)));
-        start("sensor", &|world, ctx| Box::pin(produce::plain(world, ctx)));
-        start("reader", &|world, ctx| Box::pin(read::follow(world, ctx)));
-        start("wanderer", &|world, ctx| Box::pin(read::follow_with_new_clients(world, ctx)));
-        start("worker-1", &|world, ctx| Box::pin(group::run_members(world, ctx)));
-        start("worker-2", &|world, ctx| Box::pin(group::run_members(world, ctx)));
-        start("observer", &|world, ctx| Box::pin(group::poll_offsets(world, ctx)));
-        if self.brokers > 1 {
-            start("mover", &|world, ctx| Box::pin(moves::reassign_randomly(world, ctx)));
         }
     }
 
@@ -416,12 +463,13 @@ impl System for Klamm {
         let corrupted =
             (0..).zip(&hosts).filter(|(_, host)| self.corrupted.borrow().contains(host));
         let corrupted: Vec<i32> = corrupted.map(|(id, _)| id).collect();
+        let tests_bucket_gc = self.tests_bucket_gc();
         let operator = (self.brokers > 1).then(|| self.operator(simulation));
         Box::pin(async move {
             if let Some(operator) = operator {
                 ctx.record(Event::MaintenanceLeftovers { items: operator.leftovers().await });
             }
-            if ctx.has_bucket {
+            if ctx.has_bucket && tests_bucket_gc {
                 bucket::audit(&world, &ctx, &sim, auditor).await;
             }
             read::read_all(&world, &ctx).await;
@@ -440,22 +488,23 @@ fn is_cache_disabled(seed: u64) -> bool {
 
 fn settings(
     seed: u64,
-    initial: &[HostId],
-    (id, host): (i32, HostId),
+    initial: &[String],
+    (id, host): (i32, &str),
     extra: &[(&str, &str)],
 ) -> config::Settings {
     let shards = (1 + seed % 2).to_string();
     let cached = if is_cache_disabled(seed) { "0" } else { "67108864" };
-    let listener = format!("PLAINTEXT://{}:{PORT}", host.address());
+    let listener = format!("PLAINTEXT://0.0.0.0:{PORT}");
+    let advertised = format!("PLAINTEXT://{host}:{PORT}");
     let id = id.to_string();
-    let voters =
-        (0..).zip(initial).map(|(id, host): (u32, _)| format!("{id}@{}:{PORT}", host.address()));
+    let voters = (0..).zip(initial).map(|(id, host): (u32, _)| format!("{id}@{host}:{PORT}"));
     let voters = voters.collect::<Vec<_>>().join(",");
     let (replicas, in_sync, voters) =
         if initial.len() == 1 { ("1", "1", String::new()) } else { ("3", "2", voters) };
     let mut settings: config::Properties = [
         ("log.dirs", "/data"),
         ("listeners", &listener),
+        ("advertised.listeners", &advertised),
         ("klamm.http.listener", ""),
         ("node.id", &id),
         ("klamm.cluster.id", "c3Rvcm0tb2YtYnJva2Vycw"),
@@ -525,6 +574,8 @@ struct ClientContext {
     commits: Cell<u64>,
     /// Whether a topic may be deleted at present, so that its offsets are not shown.
     may_hide_offsets: Cell<bool>,
+    /// Whether the clients that have no process to kill have to stop.
+    has_ended: Cell<bool>,
 }
 
 impl ClientContext {
@@ -541,6 +592,7 @@ impl ClientContext {
             producers,
             commits,
             may_hide_offsets: Cell::new(false),
+            has_ended: Cell::new(false),
         }
     }
 

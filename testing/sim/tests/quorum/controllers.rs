@@ -12,15 +12,15 @@ use super::maintenance::send_to;
 use super::tiers::bucket::{BUCKET, bucket, keys};
 
 /// Settings that make the voters dedicated controllers, and all other nodes plain brokers.
-const DEDICATED: [(&str, &str); 4] = [
+pub(crate) const DEDICATED: [(&str, &str); 4] = [
     ("process.roles", "{role}"),
     ("listeners", "{name}://{address}:9092"),
     ("controller.listener.names", "CONTROLLER"),
     ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"),
 ];
-const BROKERS: [i32; 2] = [4, 5];
+pub(crate) const BROKERS: [i32; 2] = [4, 5];
 
-async fn start_brokers(cluster: &Cluster) -> i32 {
+pub(crate) async fn start_brokers(cluster: &Cluster) -> i32 {
     let leader = cluster.wait_until_ready().await;
     for id in BROKERS {
         cluster.start(id);

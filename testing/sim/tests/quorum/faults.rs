@@ -614,9 +614,12 @@ fn broker_that_dies_with_a_heartbeat_in_flight_is_fenced() {
 
 #[test]
 fn slow_controller_disk_does_not_fence_brokers() {
-    const SINGLE_VOTER: &[(&str, &str)] = &[("controller.quorum.voters", "1@10.0.0.1:9092")];
+    const SETTINGS: &[(&str, &str)] = &[
+        ("controller.quorum.voters", "1@10.0.0.1:9092"),
+        super::leader_changes::degraded::NO_DEMOTION,
+    ];
     for seed in 120..125 {
-        run_with(seed, SINGLE_VOTER, async |cluster| {
+        run_with(seed, SETTINGS, async |cluster| {
             cluster.wait_until_ready().await;
             wait_for_live_brokers(cluster, 1, &NODES).await;
             create(cluster, 1, 6, 3).await;

@@ -147,7 +147,7 @@ fn checkpoints_list_all_logs_while_some_are_still_loading() {
 #[test]
 fn replica_flushes_before_it_joins_the_isr() {
     for seed in 22..27 {
-        run(seed, async |cluster| {
+        run_with(seed, &[super::leader_changes::degraded::NO_DEMOTION], async |cluster| {
             let via = cluster.wait_until_ready().await;
             cluster.start(BROKER);
             cluster.wait_until_ready().await;

@@ -308,6 +308,7 @@ fn members_do_not_expire_while_the_coordinator_has_no_lease() {
         cluster.wait_until_ready().await;
         reassign(cluster, via, OFFSETS, &[OBSERVER]).await;
         wait_for_broker(cluster, (via, OBSERVER), "the broker leads", |it| it.leaders == 1).await;
+        wait_for_isr(cluster, via, OFFSETS, 1).await;
         wait_until_coordinator(cluster, OBSERVER).await;
         let member = become_stable(cluster, OBSERVER).await;
         for (a, b) in [(1, 2), (2, 3), (3, 1)] {

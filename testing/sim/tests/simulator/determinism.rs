@@ -63,6 +63,11 @@ fn the_mirror_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::Mirror);
 }
 
+#[test]
+fn the_lasting_fault_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::LastingFaults);
+}
+
 fn check(workload: Workload) {
     let panics = PanicRecorder::install();
     let run =

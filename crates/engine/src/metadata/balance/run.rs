@@ -39,6 +39,9 @@ pub enum BalanceBlocker {
     /// A drain is in progress.
     #[error("broker {0} is being drained")]
     Drain(BrokerId),
+    /// A broker is degraded, so its load says little.
+    #[error("broker {0} is degraded")]
+    Degraded(BrokerId),
     /// A broker's free space and the sizes of its replicas are unknown.
     #[error("broker {0} has not reported its disk usage")]
     UnknownSpace(BrokerId),
@@ -102,6 +105,10 @@ impl<'a> Balancer<'a> {
         };
         if let Some((id, _)) = self.image.drains().find(is_in_progress) {
             return Some(BalanceBlocker::Drain(id));
+        }
+        let is_degraded = |(id, _): &(BrokerId, _)| self.image.degradation(*id).is_some();
+        if let Some((id, _)) = self.image.live_brokers().find(is_degraded) {
+            return Some(BalanceBlocker::Degraded(id));
         }
         let reassigning = count_matching(self.image, Partition::is_reassigning);
         if let Some((count, first)) = reassigning {

@@ -1,12 +1,14 @@
 //! Controller decisions about brokers: registration, cordoning and producer ID blocks. Liveness is
-//! handled in `heartbeat.rs`.
+//! handled in `heartbeat.rs`, and degraded brokers in `demotion.rs`.
 //!
 //! A replica's log is *complete* if it has all committed records. It is *unverified* if its broker
 //! cannot show that it is complete, as after a machine crash.
 
+mod demotion;
 mod forget;
 mod heartbeat;
 
+pub use self::demotion::DegradedBroker;
 pub use self::forget::ForgetBrokerError;
 pub use self::heartbeat::{Heartbeat, HeartbeatReply};
 

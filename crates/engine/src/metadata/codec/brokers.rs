@@ -1,12 +1,13 @@
-//! Encodes broker registrations.
+//! Encodes broker registrations and degradations.
 
 use config::Listener;
+use wire::private::health::DegradedReason;
 
 use super::primitives::{Reader, Writer};
-use super::{DecodeRecordError, REGISTER_BROKER, REGISTER_BROKER_VERSION};
+use super::{DEGRADED, DecodeRecordError, REGISTER_BROKER, REGISTER_BROKER_VERSION};
 use crate::ids::BrokerId;
 use crate::metadata::features::SupportedFeature;
-use crate::metadata::image::Broker;
+use crate::metadata::image::{Broker, Degradation};
 
 impl Writer<'_> {
     pub(super) fn register_broker(&mut self, id: BrokerId, broker: &Broker) {
@@ -37,9 +38,25 @@ impl Writer<'_> {
             self.bool(true);
         }
     }
+
+    pub(super) fn degraded(&mut self, id: BrokerId, degradation: Option<Degradation>) {
+        self.header(DEGRADED);
+        self.i32(id.0);
+        self.optional_string(degradation.map(|it| it.reason.name()));
+        if let Some(degradation) = degradation {
+            self.u8(degradation.relapses);
+        }
+    }
 }
 
 impl Reader<'_> {
+    pub(super) fn degradation(&mut self) -> Result<Option<Degradation>, DecodeRecordError> {
+        let Some(reason) = self.optional_string("reason")? else { return Ok(None) };
+        let reason =
+            DegradedReason::parse(&reason).ok_or(DecodeRecordError::Invalid { field: "reason" })?;
+        Ok(Some(Degradation { reason, relapses: self.u8("relapses")? }))
+    }
+
     pub(super) fn broker(&mut self, version: u8) -> Result<Broker, DecodeRecordError> {
         let epoch = self.i64("epoch")?;
         let incarnation = self.uuid("incarnation")?;

@@ -74,6 +74,11 @@ fn broker() -> impl Strategy<Value = Broker> {
     )
 }
 
+fn degradation() -> impl Strategy<Value = crate::metadata::Degradation> {
+    (prop::sample::select(wire::private::health::DegradedReason::ALL), any::<u8>())
+        .prop_map(|(reason, relapses)| crate::metadata::Degradation { reason, relapses })
+}
+
 fn lease() -> impl Strategy<Value = Lease> {
     (0..=i32::MAX, ".*", any::<i64>()).prop_map(|(broker, holder, ttl_ms)| Lease {
         broker: BrokerId(broker),
@@ -116,6 +121,8 @@ fn record() -> impl Strategy<Value = Record> {
         any::<i64>().prop_map(|last| Record::BrokerEpochs { last }),
         (broker_id(), prop::sample::select(vec![None, Some(Drain::Leadership), Some(Drain::All)]))
             .prop_map(|(id, drain)| Record::Drain { id, drain }),
+        (broker_id(), prop::option::of(degradation()))
+            .prop_map(|(id, degradation)| Record::Degraded { id, degradation }),
         prop::option::of(lease()).prop_map(|lease| Record::Lease { lease }),
         any::<bool>().prop_map(|is_requested| Record::Balance { is_requested }),
         (id(), ".*").prop_map(|(id, name)| Record::Topic { id, name: name.into() }),

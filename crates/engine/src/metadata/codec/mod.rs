@@ -92,6 +92,7 @@ const PRODUCER_ID_JUMP: u8 = 24;
 const RENAME_TOPIC: u8 = 25;
 const OWNER: u8 = 26;
 const FORMER_MIRROR: u8 = 27;
+const DEGRADED: u8 = 28;
 
 impl Record {
     /// Appends the encoded record to `out`.
@@ -126,6 +127,7 @@ impl Record {
                 w.i32(id.0);
                 w.drain(*drain);
             }
+            Self::Degraded { id, degradation } => w.degraded(*id, *degradation),
             Self::Lease { lease } => {
                 w.header(LEASE);
                 w.lease(lease.as_ref());
@@ -223,6 +225,9 @@ impl Record {
                 Self::UnregisterBroker { id: r.broker_id("broker")?, epoch: r.i64("epoch")? }
             }
             DRAIN => Self::Drain { id: r.broker_id("broker")?, drain: r.drain()? },
+            DEGRADED => {
+                Self::Degraded { id: r.broker_id("broker")?, degradation: r.degradation()? }
+            }
             LEASE => Self::Lease { lease: r.lease()? },
             BALANCE => Self::Balance { is_requested: r.bool("balance")? },
             BROKER_EPOCHS => Self::BrokerEpochs { last: r.i64("last")? },

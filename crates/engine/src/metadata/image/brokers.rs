@@ -39,6 +39,22 @@ pub struct Broker {
 }
 
 impl Image {
+    pub(super) fn register_broker(&mut self, id: BrokerId, broker: &Broker) {
+        if self.registered_broker(id, broker.epoch).is_err() {
+            self.set_degradation(id, None);
+        }
+        self.last_broker_epoch = self.last_broker_epoch.max(broker.epoch);
+        Arc::make_mut(&mut self.brokers).insert(id, Arc::new(broker.clone()));
+    }
+
+    pub(super) fn unregister_broker(&mut self, id: BrokerId, epoch: i64) {
+        if self.registered_broker(id, epoch).is_ok() {
+            Arc::make_mut(&mut self.brokers).remove(&id);
+            self.set_drain(id, None);
+            self.set_degradation(id, None);
+        }
+    }
+
     /// Returns the broker if it is registered with this epoch.
     pub(in crate::metadata) fn registered_broker(
         &self,
@@ -54,9 +70,14 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// Whether a broker may become a leader or join an ISR: it is unfenced and not shutting down.
-    pub fn is_active(&self, id: BrokerId) -> bool {
+    /// Whether a broker is unfenced and not shutting down.
+    pub fn is_running(&self, id: BrokerId) -> bool {
         self.broker(id).is_some_and(|broker| !broker.fenced && !broker.in_controlled_shutdown)
+    }
+
+    /// Whether others can rely on a broker: it is running and not degraded.
+    pub fn is_active(&self, id: BrokerId) -> bool {
+        self.is_running(id) && self.degradation(id).is_none()
     }
 
     /// Returns all registered brokers, in ID order.

@@ -6,6 +6,7 @@
 
 mod brokers;
 mod configs;
+mod health;
 mod maintenance;
 mod memory;
 mod mirror_history;
@@ -16,6 +17,7 @@ mod remote_storage;
 mod topics;
 
 pub use brokers::{Broker, BrokerLoad, UnknownBroker, broker_loads};
+pub use health::Degradation;
 pub use maintenance::{Drain, Lease};
 pub use mirror_history::{
     Adoption, CommonEnd, FormerMirror, LinkHistory, MirrorHistory, MirrorPart, TombstoneRetention,
@@ -44,6 +46,7 @@ pub struct Image {
     features: Arc<BTreeMap<Arc<str>, i16>>,
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
     drains: Arc<BTreeMap<BrokerId, Drain>>,
+    degradations: Arc<BTreeMap<BrokerId, Degradation>>,
     lease: Option<Arc<Lease>>,
     /// Whether a rebalance of replicas and leaders over the brokers was requested.
     is_balance_requested: bool,
@@ -98,10 +101,7 @@ impl Image {
             Record::Feature { name, level } => {
                 Arc::make_mut(&mut self.features).insert(name.clone(), *level);
             }
-            Record::RegisterBroker { id, broker } => {
-                self.last_broker_epoch = self.last_broker_epoch.max(broker.epoch);
-                Arc::make_mut(&mut self.brokers).insert(*id, Arc::new(broker.clone()));
-            }
+            Record::RegisterBroker { id, broker } => self.register_broker(*id, broker),
             Record::ChangeBroker { id, epoch, fenced, in_controlled_shutdown, cordoned } => {
                 if let Some(broker) = Arc::make_mut(&mut self.brokers).get_mut(id)
                     && broker.epoch == *epoch
@@ -112,12 +112,8 @@ impl Image {
                     broker.cordoned = *cordoned;
                 }
             }
-            Record::UnregisterBroker { id, epoch } => {
-                if self.broker(*id).is_some_and(|broker| broker.epoch == *epoch) {
-                    Arc::make_mut(&mut self.brokers).remove(id);
-                    self.set_drain(*id, None);
-                }
-            }
+            Record::UnregisterBroker { id, epoch } => self.unregister_broker(*id, *epoch),
+            Record::Degraded { id, degradation } => self.set_degradation(*id, *degradation),
             Record::Drain { id, drain } => self.set_drain(*id, *drain),
             Record::Lease { lease } => self.lease = lease.clone().map(Arc::new),
             Record::Balance { is_requested } => self.is_balance_requested = *is_requested,
@@ -188,6 +184,8 @@ impl Image {
         );
         let drains = self.drains.iter();
         records.extend(drains.map(|(id, drain)| Record::Drain { id: *id, drain: Some(*drain) }));
+        let degradations = self.degradations();
+        records.extend(degradations.map(|(id, it)| Record::Degraded { id, degradation: Some(it) }));
         let lease = self.lease.iter().map(|lease| Lease::clone(lease));
         records.extend(lease.map(|lease| Record::Lease { lease: Some(lease) }));
         if self.is_balance_requested {

@@ -91,7 +91,7 @@ impl RestartCheck {
 
 impl DisruptionControl<'_> {
     /// Predicts the impact of restarting the given brokers together. A voter counts as unavailable
-    /// if it is fenced, lagging or has a new disk.
+    /// if it is fenced, degraded, lagging or has a new disk.
     pub fn restart_check(
         &self,
         restarting: &BTreeSet<BrokerId>,
@@ -121,7 +121,9 @@ impl DisruptionControl<'_> {
         let is_restarting = |voter: &Voter| restarting.contains(&voter.id);
         let is_available = |voter: &Voter| {
             let broker = self.image.broker(voter.id).filter(|broker| !broker.fenced);
-            voter.is_caught_up && broker.is_some_and(|broker| voter.matches(voter.id, broker))
+            voter.is_caught_up
+                && self.image.degradation(voter.id).is_none()
+                && broker.is_some_and(|broker| voter.matches(voter.id, broker))
         };
         // A node that is about to become a voter, for example with a new disk, counts toward the
         // quorum's size. A fully drained one is leaving permanently, and does not.

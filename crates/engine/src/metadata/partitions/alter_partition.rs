@@ -152,17 +152,16 @@ impl ReplicationControl<'_> {
         if !ids.contains(&leader) {
             return Err(AlterPartitionError::InvalidRequest("the ISR must contain the leader"));
         }
+        let min_isr = self.topic_settings.min_isr(topic);
         for (id, epoch) in request.isr {
-            self.check_isr_eligibility(id, epoch, id == leader, partition.isr.contains(&id))
+            self.check_isr_eligibility(id, epoch, partition, min_isr)
                 .map_err(|reason| AlterPartitionError::IneligibleReplica { id, reason })?;
         }
         // The leader waits for a new partition epoch, and a deferred handover alone would write none.
         if ids == partition.isr && partition.removing.contains(&leader) {
             return Ok(with_next_partition_epoch(partition));
         }
-        let change =
-            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic))
-                .set_isr(ids);
+        let change = PartitionChangeBuilder::new(self.image, partition, min_isr).set_isr(ids);
         Ok(change.build().unwrap_or_else(|| with_next_partition_epoch(partition)))
     }
 
@@ -251,15 +250,20 @@ impl ReplicationControl<'_> {
         &self,
         id: BrokerId,
         epoch: i64,
-        is_leader: bool,
-        is_in_sync: bool,
+        partition: &Partition,
+        min_isr: usize,
     ) -> Result<(), &'static str> {
+        let is_leader = partition.leader == Some(id);
+        let is_in_sync = partition.isr.contains(&id);
         match self.image.broker(id) {
             None => Err("not registered"),
             Some(_) if !is_live(self.image, id) => Err("fenced"),
             // A stopping broker cannot join the ISR. If it is already a member, it leaves once it
             // has applied the leadership change.
             Some(broker) if broker.in_controlled_shutdown && !is_in_sync => Err("shutting down"),
+            Some(_) if !is_in_sync && !self.image.may_join_isr(id, partition, min_isr) => {
+                Err("degraded")
+            }
             Some(broker) if broker.epoch != epoch && !(is_leader && epoch == -1) => {
                 Err("registered with a different broker epoch")
             }

@@ -34,7 +34,7 @@ pub(in crate::metadata) fn validate_assignment(
             "node {controller} is a dedicated controller and cannot hold replicas"
         ));
     }
-    if !ids.iter().any(|id| is_active(image, *id)) {
+    if !ids.iter().any(|id| image.is_running(*id)) {
         return Err(format!("none of these brokers is live: {brokers:?}"));
     }
     Ok(ids)
@@ -82,8 +82,11 @@ pub(in crate::metadata) fn new_partitions(
 ) -> Vec<Record> {
     let first = i32::try_from(first).expect("partition counts fit in 32 bits");
     let record = |(index, replicas): (i32, Vec<BrokerId>)| {
-        let isr: Vec<BrokerId> =
+        let mut isr: Vec<BrokerId> =
             replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
+        if isr.is_empty() {
+            isr.extend(replicas.iter().filter(|id| image.is_running(**id)));
+        }
         let may_lead = |id: &&BrokerId| accepts_leadership(image, **id);
         let leader = isr.iter().find(may_lead).or(isr.first()).copied();
         assert!(leader.is_some(), "a new partition has a live replica");

@@ -13,6 +13,8 @@
 //! If that member may have lost records too, an unclean recovery compares the replicas' logs
 //! ([`super::recovery`]).
 
+use wire::private::health::DegradedReason;
+
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::super::image::{Image, Partition};
@@ -144,6 +146,22 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.next.leader = self.choose_leader(&successors).or(self.next.leader);
         }
         self
+    }
+
+    /// Replaces a degraded leader, if an active broker has all committed records.
+    pub(in crate::metadata) fn replace_degraded_leader(self) -> Self {
+        let Some(leader) = self.next.leader else { return self };
+        let Some(degradation) = self.image.degradation(leader) else { return self };
+        // Followers cannot rejoin a leader that they cannot reach. With any other leader they can,
+        // and then keep the records that it acknowledged alone.
+        let has_lost_followers = degradation.reason == DegradedReason::Unreachable
+            && self.next.isr == [leader]
+            && self.next.elr.iter().any(|id| is_active(self.image, *id));
+        if has_lost_followers {
+            self.remove_from_isr(leader)
+        } else {
+            self.transfer_leadership(leader)
+        }
     }
 
     /// Moves the leadership from `draining` to another ISR member that accepts leaderships, if
@@ -293,8 +311,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// Chooses the first live candidate in replica order. Brokers that are neither draining nor
-    /// stopping are preferred, except in an unclean election, where that could lose more records.
+    /// Chooses the first live candidate in replica order. Brokers that are not draining, stopping or
+    /// degraded are preferred, except in an unclean election, where that could lose more records.
     fn choose_leader(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
         let live = |id: &BrokerId| candidates.contains(id) && is_live(self.image, *id);
         let mut live: Vec<BrokerId> = self.next.replicas.iter().copied().filter(live).collect();
@@ -335,7 +353,7 @@ pub(in crate::metadata) fn is_live(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| !broker.fenced)
 }
 
-/// Whether a broker may become a leader or join an ISR.
+/// Whether a broker is live, and neither stopping nor degraded.
 pub(in crate::metadata) fn is_active(image: &Image, id: BrokerId) -> bool {
     image.is_active(id)
 }

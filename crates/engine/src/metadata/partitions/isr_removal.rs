@@ -1,5 +1,5 @@
 //! Controller decisions about removing live replicas from the ISR, because their broker is shutting
-//! down or they are being reassigned away.
+//! down or degraded, or they are being reassigned away.
 //!
 //! Such a replica may have been the leader a moment ago, and keeps reporting its own high watermark
 //! to consumers until it learns of the new leader. It therefore stays in the ISR, where it holds
@@ -65,8 +65,9 @@ impl ReplicationControl<'_> {
             let has_confirmed =
                 |id: &BrokerId| partition_removals.iter().any(|it| it.broker == *id);
             let to_remove = self.replicas_to_remove(topic, partition);
-            let is_stopping = |id: &BrokerId| !is_active(self.image, *id);
-            let all_confirmed = to_remove.iter().filter(|id| !is_stopping(id)).all(has_confirmed);
+            // A stopping or degraded broker cannot rejoin, so it need not wait for the others.
+            let is_inactive = |id: &BrokerId| !is_active(self.image, *id);
+            let all_confirmed = to_remove.iter().filter(|id| !is_inactive(id)).all(has_confirmed);
             let mut change = PartitionChangeBuilder::new(
                 self.image,
                 partition,
@@ -74,7 +75,7 @@ impl ReplicationControl<'_> {
             );
             for id in to_remove
                 .iter()
-                .filter(|id| has_confirmed(id) && (is_stopping(id) || all_confirmed))
+                .filter(|id| has_confirmed(id) && (is_inactive(id) || all_confirmed))
             {
                 change = change.remove_from_isr(*id);
             }
@@ -97,9 +98,16 @@ impl ReplicationControl<'_> {
                 && partition
                     .can_complete_reassignment(self.topic_settings.min_isr(topic), is_broker_active)
         };
-        let is_stopping = |id: &BrokerId| is_live(self.image, *id) && !is_active(self.image, *id);
-        let must_leave =
-            |id: &&BrokerId| *id != leader && (is_stopping(id) || is_reassigned_away(id));
+        let is_stopping = |id: &BrokerId| is_live(self.image, *id) && !self.image.is_running(*id);
+        let is_spare = |id: &BrokerId| {
+            let stays = |id: &&BrokerId| *id == leader || is_active(self.image, **id);
+            self.image.degradation(*id).is_some()
+                && isr.iter().filter(stays).count()
+                    >= partition.effective_min_isr(self.topic_settings.min_isr(topic))
+        };
+        let must_leave = |id: &&BrokerId| {
+            *id != leader && (is_stopping(id) || is_spare(id) || is_reassigned_away(id))
+        };
         isr.iter().filter(must_leave).copied().collect()
     }
 }

@@ -90,6 +90,15 @@ impl<'a> ReplicationControl<'a> {
         records
     }
 
+    /// Returns the records that move the leaderships of degraded brokers.
+    pub(super) fn replace_degraded_leaders(&self) -> Vec<Record> {
+        let is_degraded = |id: BrokerId| self.image.degradation(id).is_some();
+        self.change_partitions_by_topic(
+            |partition| partition.leader.is_some_and(is_degraded),
+            |_, _, change| change.replace_degraded_leader(),
+        )
+    }
+
     /// Applies `change` to every partition that `is_affected`, and returns a record for each one
     /// that changes.
     fn change_partitions(

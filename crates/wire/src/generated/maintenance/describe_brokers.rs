@@ -106,6 +106,8 @@ pub mod response {
         pub storage_limit: i64,
         /// In every version; tag 0; default `-1`.
         pub lagging: i32,
+        /// In every version; tag 1.
+        pub degraded_reason: Str,
         /// In every version.
         pub features: Vec<SupportedFeature>,
         /// Tagged fields that this build does not know.
@@ -135,6 +137,7 @@ pub mod response {
                 preferred_led: 0,
                 storage_limit: -1,
                 lagging: -1,
+                degraded_reason: Str::EMPTY,
                 features: Vec::new(),
                 unknown: TaggedFields::EMPTY,
             }
@@ -164,6 +167,7 @@ pub mod response {
                 preferred_led: r.i32()?,
                 storage_limit: if v >= 1 { r.i64()? } else { -1 },
                 lagging: -1,
+                degraded_reason: Str::EMPTY,
                 features: r.array(true, 6, |r| SupportedFeature::read(r, v))?,
                 unknown: TaggedFields::EMPTY,
             };
@@ -173,6 +177,11 @@ pub mod response {
                     0 => {
                         let r = &mut field;
                         this.lagging = r.i32()?;
+                        r.finish()?;
+                    }
+                    1 => {
+                        let r = &mut field;
+                        this.degraded_reason = r.str(true)?;
                         r.finish()?;
                     }
                     _ => this.unknown.push(tag, field.take_rest()),
@@ -205,11 +214,18 @@ pub mod response {
             }
             w.array(true, &self.features, |w, x| x.write(w, v))?;
             let tag_0 = self.lagging != -1;
+            let tag_1 = !self.degraded_reason.is_empty();
             let mut unknown = self.unknown.as_slice();
-            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            w.tag_count(usize::from(tag_0) + usize::from(tag_1), &self.unknown)?;
             if tag_0 {
                 w.tag(&mut unknown, 0, |w| {
                     w.i32(self.lagging);
+                    Ok(())
+                })?;
+            }
+            if tag_1 {
+                w.tag(&mut unknown, 1, |w| {
+                    w.str(true, &self.degraded_reason)?;
                     Ok(())
                 })?;
             }

@@ -1,6 +1,7 @@
 //! Tests of client availability and latency during leader changes, with missing replicas, and over
 //! slow links.
 
+pub(crate) mod degraded;
 mod handovers;
 
 use std::collections::BTreeSet;

@@ -234,6 +234,8 @@ fn offsets_do_not_expire_right_after_their_topic_returns() {
         for id in NODES {
             cluster.simulation.jump_clock(cluster.host(id), 3_600_000);
         }
+        // The nodes act on the new time once their heartbeats have shown that they agree on it.
+        sleep_secs(cluster, 2).await;
         undelete(cluster, id, TOPIC).await;
         sleep_secs(cluster, 5).await;
         assert_eq!(committed_offset(&Admin::new(cluster.clients()), "idle").await, Some(1));

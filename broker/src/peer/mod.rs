@@ -1,4 +1,8 @@
-//! Opens every connection from this node to another node of the cluster.
+//! Opens every connection from this node to another node of the cluster, and keeps the peers'
+//! addresses and reachability.
+
+mod addresses;
+mod reachability;
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -8,7 +12,11 @@ use client::connection::Connection;
 use engine::BrokerId;
 use world::World;
 
+use self::addresses::KnownAddresses;
+use self::reachability::Reachability;
 use crate::security::Security;
+
+pub(crate) use self::reachability::Link;
 
 const WARNING_INTERVAL_SECONDS: u64 = 30;
 
@@ -28,10 +36,12 @@ pub(crate) enum Purpose {
     Transactions,
     /// The progress of mirrors, and the group offsets that they copy.
     Mirrors,
+    /// The probes of `watchdog`.
+    Health,
 }
 
 impl Purpose {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Replication,
         Self::Controller,
         Self::Quorum,
@@ -41,6 +51,7 @@ impl Purpose {
         Self::ShareGroups,
         Self::Transactions,
         Self::Mirrors,
+        Self::Health,
     ];
 
     /// Returns the prefix and suffix that surround the node id in the client id.
@@ -55,8 +66,18 @@ impl Purpose {
             Self::SchemaRegistry => ("broker-", "-schemas"),
             Self::Mirrors => ("broker-", "-mirror"),
             Self::GroupLag => ("broker-", "-lag"),
+            Self::Health => ("broker-", "-health"),
         }
     }
+}
+
+/// Why a request to another node has no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("its address is not known")]
+    NoAddress,
+    #[error(transparent)]
+    Client(#[from] client::Error),
 }
 
 /// Connects to other nodes on behalf of this one.
@@ -66,11 +87,19 @@ pub(crate) struct PeerConnector {
     node: BrokerId,
     security: Arc<Security>,
     last_warning_period: Arc<AtomicU64>,
+    pub(crate) reachability: Arc<Reachability>,
 }
 
 impl PeerConnector {
     pub(crate) fn new(world: World, node: BrokerId, security: Arc<Security>) -> Self {
-        Self { world, node, security, last_warning_period: Arc::default() }
+        let world = World { net: Arc::new(KnownAddresses::new(world.clone())), ..world };
+        Self {
+            world,
+            node,
+            security,
+            last_warning_period: Arc::default(),
+            reachability: Arc::default(),
+        }
     }
 
     pub(crate) async fn connect(

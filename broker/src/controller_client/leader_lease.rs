@@ -1,0 +1,116 @@
+//! Whether this broker may act on its metadata, which may name it as the leader of a partition that
+//! another broker has taken over (`docs/internals/leases.md`).
+//!
+//! | Evidence | Allows |
+//! | --- | --- |
+//! | The controller has answered a heartbeat within the session timeout | Everything |
+//! | Every follower in the ISR has just fetched, without a controller or newer metadata either | Reads, and writes that wait for the ISR |
+//! | Neither, or the shards have not applied the metadata that demotes this broker | Nothing |
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use engine::metadata::Partition;
+use engine::{BrokerId, Now};
+use world::sync::lock;
+
+use crate::node::Node;
+
+/// For how long a follower's fetch confirms this broker. It is less than the session that a new
+/// controller grants before it can replace a leader.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(1);
+
+/// This broker's evidence that it is still current. Shared by all threads.
+pub(crate) struct LeaderLease {
+    node: Arc<Node>,
+    /// The end of the lease from the last acknowledged heartbeat, in monotonic milliseconds.
+    until_ms: AtomicU64,
+    /// The metadata offset that the shards must have applied.
+    required_offset: AtomicU64,
+    /// When each follower's confirmation ends.
+    confirmations: Mutex<BTreeMap<BrokerId, Duration>>,
+    /// Whether the lease has been expired for longer than an election of the controller takes.
+    is_lost: AtomicBool,
+}
+
+impl LeaderLease {
+    pub(super) fn new(node: Arc<Node>) -> Self {
+        Self {
+            node,
+            until_ms: AtomicU64::new(0),
+            required_offset: AtomicU64::new(0),
+            confirmations: Mutex::default(),
+            is_lost: AtomicBool::new(false),
+        }
+    }
+
+    /// Sets the end of the lease, even if the previous one was later.
+    pub(super) fn renew(&self, until: Duration) {
+        self.until_ms.store(millis(until), Ordering::Release);
+    }
+
+    /// Suspends the lease until the shards have applied `offset`. Returns whether that is a new promise.
+    pub(super) fn require_offset(&self, offset: u64) -> bool {
+        self.required_offset.fetch_max(offset, Ordering::AcqRel) < offset
+    }
+
+    /// Returns the oldest metadata that this broker can still act on.
+    pub(super) fn acting_offset(&self) -> u64 {
+        self.node.applied.lowest().max(self.required_offset.load(Ordering::Acquire))
+    }
+
+    fn has_required_metadata(&self) -> bool {
+        let required = self.required_offset.load(Ordering::Acquire);
+        required == 0 || self.node.applied.lowest() >= required
+    }
+
+    /// Whether the controller cannot have replaced this broker without its knowledge.
+    pub(crate) fn is_valid(&self, now: Now) -> bool {
+        millis(now.tick) < self.until_ms.load(Ordering::Acquire) && self.has_required_metadata()
+    }
+
+    /// Whether this broker may serve a partition that it leads.
+    pub(crate) fn covers(&self, partition: &Partition, now: Now) -> bool {
+        if self.is_valid(now) {
+            return true;
+        }
+        let mut followers = partition.isr.iter().filter(|id| **id != self.node.id);
+        partition.isr.len() > 1 && followers.all(|id| self.is_confirmed_by(*id, now))
+    }
+
+    /// Records a fetch from a follower that has no controller, and whose metadata ends at `offset`.
+    pub(crate) fn on_fetch_without_controller(&self, follower: BrokerId, offset: i64, now: Now) {
+        let is_current = u64::try_from(offset).is_ok_and(|it| it <= self.node.applied.lowest());
+        if is_current && self.node.state().image.broker(follower).is_some() {
+            lock(&self.confirmations).insert(follower, now.after(CONFIRMATION_TIME));
+        }
+    }
+
+    /// Whether a follower has just shown that it knows of no later leader.
+    pub(crate) fn is_confirmed_by(&self, follower: BrokerId, now: Now) -> bool {
+        lock(&self.confirmations).get(&follower).is_some_and(|until| now.tick < *until)
+            && self.has_required_metadata()
+    }
+
+    pub(crate) fn set_lost(&self, is_lost: bool) {
+        self.is_lost.store(is_lost, Ordering::Relaxed);
+    }
+
+    /// Whether clients should look elsewhere for the leader of a partition that this broker leads.
+    pub(crate) fn has_lost(&self, partition: &Partition, now: Now) -> bool {
+        self.is_lost.load(Ordering::Relaxed) && !self.covers(partition, now)
+    }
+
+    /// Whether the lease is lost and no follower confirms this broker, so that it serves nothing.
+    pub(crate) fn is_cut_off(&self, now: Now) -> bool {
+        self.is_lost.load(Ordering::Relaxed)
+            && !self.is_valid(now)
+            && lock(&self.confirmations).values().all(|until| *until <= now.tick)
+    }
+}
+
+pub(super) fn millis(tick: Duration) -> u64 {
+    u64::try_from(tick.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,72 @@
+//! How promptly each peer answers this node's probes.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use engine::BrokerId;
+use engine::health::Waits;
+use wire::private::health::Stall;
+use world::sync::lock;
+
+/// An answer is late after this long, which is the least that a lost packet costs.
+const LATE_AFTER: Duration = Duration::from_millis(200);
+
+/// The links to the peers that have been probed.
+#[derive(Default)]
+pub(crate) struct Reachability(Mutex<BTreeMap<BrokerId, Link>>);
+
+/// The link to one process of a peer.
+pub(crate) struct Link {
+    epoch: i64,
+    pub(crate) waits: Waits,
+    /// Whether another request has failed, so that the next probe has to be a thorough one.
+    pub(crate) is_in_doubt: bool,
+    /// Whether the peer has answered nothing for the stall timeout.
+    pub(crate) is_down: bool,
+}
+
+impl Link {
+    fn new(epoch: i64) -> Self {
+        Self { epoch, waits: Waits::new(LATE_AFTER), is_in_doubt: false, is_down: false }
+    }
+}
+
+impl Reachability {
+    /// Changes the link to the process with this broker epoch. That to an earlier one is forgotten.
+    pub(crate) fn update<T>(
+        &self,
+        id: BrokerId,
+        epoch: i64,
+        change: impl FnOnce(&mut Link) -> T,
+    ) -> T {
+        let mut links = lock(&self.0);
+        let link = links.entry(id).or_insert_with(|| Link::new(epoch));
+        if link.epoch != epoch {
+            *link = Link::new(epoch);
+        }
+        change(link)
+    }
+
+    /// Forgets the peers for which `keep` returns `false`, given their ID and broker epoch.
+    pub(crate) fn retain(&self, keep: impl Fn(BrokerId, i64) -> bool) {
+        lock(&self.0).retain(|id, link| keep(*id, link.epoch));
+    }
+
+    /// Notes that a connection or request to a peer has failed.
+    pub(crate) fn on_failure(&self, id: BrokerId) {
+        if let Some(link) = lock(&self.0).get_mut(&id) {
+            link.is_in_doubt = true;
+        }
+    }
+
+    /// Returns the wait for each peer, by node ID.
+    pub(crate) fn stalls(&self, now: Duration) -> BTreeMap<i32, Stall> {
+        lock(&self.0).iter().map(|(id, link)| (id.0, link.waits.stall(now))).collect()
+    }
+
+    /// Returns whether each peer answers.
+    pub(crate) fn peers_up(&self) -> BTreeMap<BrokerId, bool> {
+        lock(&self.0).iter().map(|(id, link)| (*id, !link.is_down)).collect()
+    }
+}

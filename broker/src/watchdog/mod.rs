@@ -1,0 +1,109 @@
+//! Probes this node's disk and shards and its peers, from the control thread (ADR 0052).
+//!
+//! The probes only measure. Heartbeats carry the results to the controller, which decides.
+
+mod peers;
+
+use std::io::{self, IoSlice};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::health::{CLOCK_TOLERANCE_MS, Waits};
+use world::disk::is_full;
+use world::tasks::blocking;
+use world::{Disk, OpenMode, Pool};
+
+use crate::controller_client::BrokerLifecycle;
+use crate::log_manager::LogManager;
+use crate::node::Node;
+use crate::replica_manager::ReplicaManager;
+use crate::router::Router;
+
+/// The delay between the probes of the disk, of each shard and of the clock.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The file in the data directory that the disk's probe overwrites. Nothing reads it.
+const PROBE_FILE: &str = "disk-probe";
+
+/// Starts the probes. Call it once the logs are open, because loading them keeps disk and shards busy.
+pub(crate) fn spawn(
+    membership: &Arc<BrokerLifecycle>,
+    logs: &Arc<LogManager>,
+    shards: &Router<ReplicaManager>,
+) {
+    let supervisor = &logs.node.supervisor;
+    let context = (Arc::clone(membership), Arc::clone(logs));
+    supervisor.spawn_periodic("disk-probe", INTERVAL, context, async |(membership, logs)| {
+        probe_disk(membership, logs).await;
+    });
+    for index in 0..shards.len() {
+        let context = (Arc::clone(membership), shards.clone());
+        supervisor.spawn_periodic(
+            "shard-probe",
+            INTERVAL,
+            context,
+            async move |(membership, shards)| {
+                let node = &membership.node;
+                node.health.shard(index).begin(node.world.clock.tick());
+                shards.shard(index).call(|_| ()).await;
+                end_wait(membership, &mut node.health.shard(index));
+            },
+        );
+    }
+    let context = (Arc::clone(&logs.node), false);
+    supervisor.spawn_periodic("clock-check", INTERVAL, context, async |(node, is_wrong)| {
+        check_clock(node, is_wrong);
+    });
+    supervisor.spawn_restarting("peer-probes", Arc::clone(membership), async |membership| {
+        peers::probe_all(membership).await;
+    });
+}
+
+/// Ends a probe's wait. It does not count if this node has lost the controller meanwhile: the whole
+/// process was then paused or cut off, and fencing deals with that.
+fn end_wait(membership: &BrokerLifecycle, waits: &mut Waits) {
+    let now = membership.node.world.clock.tick();
+    if membership.has_controller_contact(now) { waits.end(now) } else { waits.cancel() }
+}
+
+/// Makes the smallest write that needs the device, as a commit does. A single node is spared these
+/// writes, because no other could take over.
+async fn probe_disk(membership: &BrokerLifecycle, logs: &LogManager) {
+    let node = &logs.node;
+    if node.state().image.brokers().count() < 2 || node.lifecycle.is_stopping() {
+        return;
+    }
+    let (disk, path) = (Arc::clone(&node.world.disk), logs.log_dir.path().join(PROBE_FILE));
+    let now = node.now();
+    node.health.disk().begin(now.tick);
+    // This pool's jobs are short, so the probe does not wait behind bulk work.
+    let write = move || write_probe(&*disk, &path, now.wall_ms);
+    let result = blocking(&*node.world.tasks, Pool::Journal, write).await;
+    end_wait(membership, &mut node.health.disk());
+    if let Err(error) = result
+        && !is_full(&error)
+    {
+        logs.disk_failure.report(&format!("cannot write {PROBE_FILE}: {error}"));
+    }
+}
+
+fn write_probe(disk: &dyn Disk, path: &Path, wall_ms: i64) -> io::Result<()> {
+    let file = disk.open(path, OpenMode::Create)?;
+    file.write_all_at(&[IoSlice::new(&wall_ms.to_be_bytes())], 0)?;
+    file.sync_data()
+}
+
+/// Logs when the machine's clock begins or ceases to disagree with the cluster's.
+fn check_clock(node: &Node, was_wrong: &mut bool) {
+    let offset_ms = node.health.clock.offset_ms().unwrap_or(0);
+    let is_wrong = offset_ms.saturating_abs() > CLOCK_TOLERANCE_MS;
+    match (std::mem::replace(was_wrong, is_wrong), is_wrong) {
+        (false, true) => tracing::warn!(
+            seconds_ahead = offset_ms / 1000,
+            "this machine's clock disagrees with the other nodes', so their time is used; hint: \
+             synchronize it with NTP"
+        ),
+        (true, false) => tracing::info!("this machine's clock agrees with the other nodes' again"),
+        (false, false) | (true, true) => {}
+    }
+}

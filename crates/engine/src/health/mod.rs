@@ -1,0 +1,16 @@
+//! Finds the nodes that run but do not work (ADR 0052).
+//!
+//! ```text
+//! probes ─► Waits ─► HealthReport ─ heartbeat ─► HealthTracker ─► judge ─► the degraded nodes
+//! ```
+//!
+//! [`crate::metadata::ClusterControl::set_degraded`] turns the result into records.
+
+mod clock;
+mod tracker;
+mod verdict;
+mod waits;
+
+pub use clock::{CLOCK_TOLERANCE_MS, trusted_wall_ms};
+pub use tracker::HealthTracker;
+pub use waits::Waits;
