@@ -16,6 +16,8 @@
 //! | `ProposeIsr`, `HandleProposal`, `TimeOutProposal` | `broker/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
 //! | `Start` | `broker/src/previous_broker_epoch.rs`, registration in `controller_client/broker_lifecycle.rs`, `engine/metadata/brokers/mod.rs` |
 //! | `Heartbeat`, `Fence`, `Stop` | heartbeats in `controller_client/broker_lifecycle.rs`, `controller/sessions.rs`, `engine/metadata/brokers/heartbeat.rs` |
+//! | `Demote`, `EndDemotion` | `broker/src/controller/health.rs`, `engine/metadata/brokers/demotion.rs` |
+//! | `LoseController` | a quorum without a majority: no later action changes the metadata |
 //! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart in `docs/internals/restarts.md` |
 //! | `ElectPreferred` | `engine/metadata/partitions/elections.rs` |
 //! | `AdvanceTime` | time passes, and followers that have not caught up since count as lagging |

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use config::Settings;
 use engine::metadata::{
-    Broker, Controller, Decision, Image, Partition, PendingIsrRemoval, Record, Registration,
-    SupportedFeature,
+    Broker, Controller, Decision, Image, METADATA_VERSION, Partition, PendingIsrRemoval, Record,
+    Registration, SupportedFeature,
 };
 use engine::{BrokerId, TopicId};
 
@@ -27,8 +27,14 @@ pub(crate) struct Metadata {
 
 impl Metadata {
     /// Creates metadata in which `nodes` are registered and the partition has the given state.
-    pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition) -> Self {
+    pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition, may_demote: bool) -> Self {
         let mut image = Image::default();
+        if may_demote {
+            let supported = SupportedFeature::for_this_build();
+            let feature = supported.iter().find(|it| &*it.name == METADATA_VERSION);
+            let level = feature.expect("every build has the feature").max;
+            image.apply(&Record::Feature { name: METADATA_VERSION.into(), level });
+        }
         for node in nodes {
             let epoch = node.process.as_ref().map_or(-1, |process| process.epoch);
             let Registration { id, incarnation, directory, listeners, rack, features, .. } =
@@ -95,6 +101,10 @@ impl Metadata {
         target
     }
 
+    pub(crate) fn is_degraded(&self, id: BrokerId) -> bool {
+        self.image.degradation(id).is_some()
+    }
+
     pub(crate) fn broker(&self, id: BrokerId) -> &Broker {
         self.image.broker(id).expect("brokers are never unregistered")
     }
@@ -157,7 +167,8 @@ impl Metadata {
 impl Hash for Metadata {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.partition.hash(state);
-        for (_, broker) in self.image.brokers() {
+        for (id, broker) in self.image.brokers() {
+            self.is_degraded(id).hash(state);
             let directory = broker.directory.0[0];
             (broker.epoch, directory, broker.fenced, broker.in_controlled_shutdown).hash(state);
         }

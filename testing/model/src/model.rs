@@ -70,6 +70,9 @@ impl Replication {
         if !state.metadata.pending_isr_removals(&state.nodes, &self.settings).is_empty() {
             actions.push(Action::RemoveFromIsr);
         }
+        if state.nodes.iter().any(|node| state.metadata.is_degraded(node.id)) {
+            actions.push(Action::EndDemotion);
+        }
         actions.extend((0..state.proposals.len()).map(Action::HandleProposal));
         actions.extend((0..state.delayed_fetches.len()).map(Action::DeliverFetch));
     }
@@ -97,6 +100,9 @@ impl Replication {
             if budget.fencings > 0 && !state.is_fenced(idx) {
                 actions.push(Action::Fence(idx));
             }
+            if budget.demotions > 0 && !state.is_fenced(idx) {
+                actions.push(Action::Demote(idx));
+            }
             if budget.stops > 0 && !process.is_stopping {
                 actions.push(Action::Stop(idx));
             }
@@ -108,6 +114,9 @@ impl Replication {
                 [true, false].map(|is_lost| Action::TimeOutProposal { proposal, is_lost })
             };
             actions.extend(awaited.flat_map(give_up));
+        }
+        if budget.controller_losses > 0 {
+            actions.push(Action::LoseController);
         }
         if budget.elections > 0 {
             actions.push(Action::ElectPreferred);
@@ -187,7 +196,7 @@ impl Model for Replication {
             let view = MetadataView { partition, epoch: i64::from(id.0), is_fenced: false };
             Arc::new(Node::new(id, view))
         });
-        let metadata = Metadata::new(&nodes, &partition);
+        let metadata = Metadata::new(&nodes, &partition, self.scenario.budget.demotions > 0);
         let (proposals, delayed_fetches, history) = (Vec::new(), Vec::new(), History::default());
         vec![State {
             metadata,
@@ -196,6 +205,7 @@ impl Model for Replication {
             delayed_fetches,
             budget: self.scenario.budget,
             hour: 0,
+            controller_lost_with: None,
             history,
         }]
     }
@@ -206,6 +216,9 @@ impl Model for Replication {
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
+        if action.needs_controller() && !last.has_controller() {
+            return None;
+        }
         let mut state = last.clone();
         self.apply_action(&mut state, action);
         (state != *last).then_some(state)

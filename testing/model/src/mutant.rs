@@ -2,7 +2,7 @@
 //! scenario that passes without it.
 
 use crate::properties::{
-    ACKED_SURVIVES, CONVERGES, ENOUGH_REPLICAS, FLUSHED_SURVIVES, LOGS_MATCH,
+    ACKED_SURVIVES, CONTINUES, CONVERGES, ENOUGH_REPLICAS, FLUSHED_SURVIVES, LOGS_MATCH,
     NO_COMMITTED_TRUNCATION, ONE_LEADER, PREFIXES_AGREE, STABLE_END, WATERMARK_MONOTONIC,
 };
 
@@ -58,11 +58,13 @@ pub enum Mutant {
     OverlappingPowerLosses,
     /// A replica starts to lead while a write from its time as a follower is still running.
     IgnoresRunningWrite,
+    /// A leader acknowledges nothing while there is no controller.
+    AcksOnlyWithController,
 }
 
 impl Mutant {
     /// Every mutant, with the property that it violates and the scenario in which it does.
-    pub const ALL: [(Mutant, &str, &str); 24] = [
+    pub const ALL: [(Mutant, &str, &str); 25] = [
         (Mutant::IgnoresBootId, ACKED_SURVIVES, "two power losses"),
         (Mutant::IgnoresBrokerEpochs, ACKED_SURVIVES, "a lost disk, a late proposal"),
         (Mutant::IgnoresPartitionEpochs, ACKED_SURVIVES, "a lag, a late proposal"),
@@ -86,6 +88,7 @@ impl Mutant {
         (Mutant::ExposesWatermarkEarly, WATERMARK_MONOTONIC, "two records, a kill"),
         (Mutant::NeverExpandsIsr, CONVERGES, "a lag, a late proposal"),
         (Mutant::IgnoresRunningWrite, STABLE_END, "two kills, a slow job"),
+        (Mutant::AcksOnlyWithController, CONTINUES, "a silence, no controller"),
         (Mutant::OverlappingPowerLosses, ACKED_SURVIVES, "two power losses"),
     ];
 }

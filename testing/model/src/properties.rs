@@ -29,10 +29,16 @@ pub const WATERMARK_MONOTONIC: &str = "the high watermark never decreases";
 pub const ONE_LEADER: &str = "one leader acknowledges in an epoch";
 /// In a quiescent state there is a leader, all replicas are in sync, and no producer is waiting.
 pub const CONVERGES: &str = "the partition converges";
+/// Without a controller, a leader acknowledges every record as long as all replicas follow it.
+pub const CONTINUES: &str = "writes continue without a controller";
 /// Only a leader's own appends change the end of its log.
 pub const STABLE_END: &str = "no job of an earlier role runs on a leader's log";
 
 pub(crate) fn all() -> Vec<Property<Replication>> {
+    invariants().into_iter().chain(reachable_states()).collect()
+}
+
+fn invariants() -> Vec<Property<Replication>> {
     vec![
         Property::always(ACKED_SURVIVES, |model: &Replication, state: &State| {
             model.scenario.may_lose_unflushed() || survives(state, &state.history.acked)
@@ -68,15 +74,42 @@ pub(crate) fn all() -> Vec<Property<Replication>> {
         Property::always(STABLE_END, |_, state: &State| {
             state.nodes.iter().all(|node| node.leader_state().is_none() || !node.has_job())
         }),
+        Property::always(CONVERGES, |model, state| {
+            is_converged(state) || !state.has_controller() || !model.is_quiescent(state)
+        }),
+        Property::always(CONTINUES, |model: &Replication, state: &State| {
+            let waits = |leader: &Node| leader.has_pending_acks() && all_follow(state, leader);
+            state.has_controller()
+                || !state.leader().is_some_and(waits)
+                || !model.is_quiescent(state)
+        }),
+    ]
+}
+
+fn reachable_states() -> Vec<Property<Replication>> {
+    vec![
         Property::sometimes("a replica is elected during a write", |_, state| {
             matches!(job_of_elected(state), Some(LogJob::Write(_)))
         }),
         Property::sometimes("a replica is elected during a truncation", |_, state| {
             matches!(job_of_elected(state), Some(LogJob::Truncate(_)))
         }),
-        Property::always(CONVERGES, |model, state| {
-            is_converged(state) || !model.is_quiescent(state)
-        }),
+        Property::sometimes(
+            "a record is produced and acknowledged without a controller",
+            |model: &Replication, state: &State| {
+                state.controller_lost_with == Some(model.scenario.budget.records)
+                    && !state.history.acked.is_empty()
+            },
+        ),
+        Property::sometimes(
+            "a degraded leader is replaced and leaves the ISR",
+            |_, state: &State| {
+                let first = state.nodes[0].id;
+                state.metadata.is_degraded(first)
+                    && !state.metadata.partition.isr.contains(&first)
+                    && !state.history.acked.is_empty()
+            },
+        ),
         Property::sometimes("the leader changes after an acknowledgement", |_, state: &State| {
             let is_new_leader = |node: &Node| node.id != state.nodes[0].id;
             state.leader().is_some_and(is_new_leader) && !state.history.acked.is_empty()
@@ -137,6 +170,15 @@ fn job_of_elected(state: &State) -> Option<LogJob> {
             .job
             .filter(|_| process.partition.as_ref().is_some_and(|it| it.leader == Some(node.id)))
     })
+}
+
+/// Whether the ISR is large enough, and every replica runs and knows `leader`.
+fn all_follow(state: &State, leader: &Node) -> bool {
+    let knows_leader = |node: &Node| {
+        let partition = node.process.as_ref().and_then(|process| process.partition.as_ref());
+        partition.is_some_and(|it| Some(it.leader_epoch) == leader.leader_epoch())
+    };
+    state.metadata.partition.isr.len() >= MIN_ISR && state.nodes.iter().all(|it| knows_leader(it))
 }
 
 fn logs_match(state: &State) -> bool {

@@ -27,6 +27,10 @@ pub struct Budget {
     pub lost_disks: u8,
     /// Fencings of a live broker whose heartbeats were lost.
     pub fencings: u8,
+    /// Demotions of a broker that runs, from which it returns by itself.
+    pub demotions: u8,
+    /// Losses of the controller, after which the metadata never change again.
+    pub controller_losses: u8,
     /// Controlled shutdowns.
     pub stops: u8,
     /// Clock advances of one hour. A follower that has not caught up since the last one counts as
@@ -73,6 +77,8 @@ const NO_FAULTS: Budget = Budget {
     outages: 0,
     lost_disks: 0,
     fencings: 0,
+    demotions: 0,
+    controller_losses: 0,
     stops: 0,
     hours: 0,
     proposal_timeouts: 0,
@@ -101,6 +107,13 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("a stop, an election", 2, Budget { stops: 1, elections: 1, ..NO_FAULTS }),
     scenario("a silence, an election", 2, Budget { fencings: 1, elections: 1, ..NO_FAULTS }),
     scenario("a silence, a kill", 3, Budget { fencings: 1, kills: 1, ..NO_FAULTS }),
+    scenario("a demotion, a lag", 3, Budget { demotions: 1, hours: 1, ..NO_FAULTS }),
+    scenario("a demotion, a kill", 3, Budget { demotions: 1, kills: 1, ..NO_FAULTS }),
+    scenario(
+        "a silence, no controller",
+        2,
+        Budget { fencings: 1, controller_losses: 1, ..NO_FAULTS },
+    ),
     scenario("a lag, a kill", 2, Budget { hours: 1, kills: 1, ..NO_FAULTS }),
     scenario("a lag, a late proposal", 2, Budget { hours: 1, proposal_timeouts: 1, ..NO_FAULTS }),
     scenario("a kill, a late proposal", 2, Budget { kills: 1, proposal_timeouts: 1, ..NO_FAULTS }),
@@ -150,6 +163,12 @@ pub const DEEP_SCENARIOS: &[Scenario] = &[
         "a power loss, a lag, a late Fetch",
         2,
         Budget { power_losses: 1, hours: 1, delayed_fetches: 1, ..NO_FAULTS },
+    ),
+    scenario("two demotions, a lag", 2, Budget { demotions: 2, hours: 1, ..NO_FAULTS }),
+    scenario(
+        "two records, a kill, no controller",
+        2,
+        Budget { records: 2, kills: 1, controller_losses: 1, ..NO_FAULTS },
     ),
     scenario("three moves", 2, Budget { reassignments: 3, ..NO_FAULTS }),
     scenario("two moves, a kill", 2, Budget { reassignments: 2, kills: 1, ..NO_FAULTS }),

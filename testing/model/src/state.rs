@@ -24,6 +24,8 @@ pub struct State {
     /// The remaining budget of records and faults.
     pub(crate) budget: Budget,
     pub(crate) hour: u8,
+    /// The number of records that were still to be produced when the controller was lost.
+    pub(crate) controller_lost_with: Option<u8>,
     pub(crate) history: History,
 }
 
@@ -98,6 +100,12 @@ pub enum Action {
     Heartbeat(usize),
     /// The controller fences a broker whose heartbeats have stopped.
     Fence(usize),
+    /// The controller marks a broker as degraded, because its peers cannot reach it.
+    Demote(usize),
+    /// The degraded broker has been healthy for long enough.
+    EndDemotion,
+    /// The quorum loses its majority for good.
+    LoseController,
     /// A broker starts a controlled shutdown.
     Stop(usize),
     /// A broker's process is killed.
@@ -127,7 +135,29 @@ pub enum Action {
     AdvanceTime,
 }
 
+impl Action {
+    /// Whether only an active controller can take this step.
+    pub(crate) fn needs_controller(self) -> bool {
+        matches!(
+            self,
+            Self::HandleProposal(_)
+                | Self::Start(_)
+                | Self::Heartbeat(_)
+                | Self::Fence(_)
+                | Self::Demote(_)
+                | Self::EndDemotion
+                | Self::ElectPreferred
+                | Self::Reassign(_)
+                | Self::RemoveFromIsr
+        )
+    }
+}
+
 impl State {
+    pub(crate) fn has_controller(&self) -> bool {
+        self.controller_lost_with.is_none()
+    }
+
     pub(crate) fn node(&self, id: BrokerId) -> &Node {
         &self.nodes[node_index(id)]
     }

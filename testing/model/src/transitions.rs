@@ -4,7 +4,10 @@
 use std::sync::Arc;
 
 use engine::Offset;
-use engine::metadata::{AlterPartition, Controller, ElectionType, Heartbeat, Reassignment};
+use engine::metadata::{
+    AlterPartition, Controller, Degradation, DegradedBroker, ElectionType, Heartbeat, Reassignment,
+};
+use wire::private::health::DegradedReason;
 
 use crate::broker::{Entry, MIN_ISR, Node, index};
 use crate::metadata::{TOPIC, TOPIC_NAME};
@@ -59,6 +62,12 @@ impl Replication {
             Action::Start(idx) => self.start(state, idx),
             Action::Heartbeat(idx) => self.send_heartbeat(state, idx),
             Action::Fence(idx) => self.fence(state, idx),
+            Action::Demote(idx) => self.demote(state, idx),
+            Action::EndDemotion => self.set_degraded(state, &[]),
+            Action::LoseController => {
+                state.budget.controller_losses -= 1;
+                state.controller_lost_with = Some(state.budget.records);
+            }
             Action::Stop(idx) => {
                 state.budget.stops -= 1;
                 state.node_mut(idx).process.as_mut().expect("the broker is running").is_stopping =
@@ -118,6 +127,20 @@ impl Replication {
         let fence = |c: Controller<'_>| c.brokers().fence_broker(id, epoch, true);
         let reply = state.metadata.decide(&self.settings, self.mutant, fence);
         reply.expect("the broker is registered");
+    }
+
+    fn demote(&self, state: &mut State, idx: usize) {
+        state.budget.demotions -= 1;
+        let id = state.nodes[idx].id;
+        // This reason allows the most changes.
+        let degradation = Degradation { reason: DegradedReason::Unreachable, relapses: 0 };
+        let epoch = state.metadata.broker(id).epoch;
+        self.set_degraded(state, &[DegradedBroker { id, epoch, degradation }]);
+    }
+
+    fn set_degraded(&self, state: &mut State, degraded: &[DegradedBroker]) {
+        let set = |c: Controller<'_>| c.brokers().set_degraded(degraded);
+        state.metadata.decide(&self.settings, self.mutant, set);
     }
 
     /// Starts a reassignment that adds or removes a broker.
@@ -251,6 +274,9 @@ impl Replication {
 
     /// Lets each leader advance its high watermark, expose it and acknowledge the records below it.
     fn acknowledge(&self, state: &mut State) {
+        if self.mutant == Some(Mutant::AcksOnlyWithController) && !state.has_controller() {
+            return;
+        }
         for idx in 0..BROKERS {
             if state.nodes[idx].leader_state().is_none() {
                 continue;
