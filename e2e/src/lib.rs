@@ -11,8 +11,9 @@
 //! | `history.rs` | The client that records a history for the checker |
 //! | `cluster/` | Multi-process clusters of Klamm or Kafka, for fault and scale tests |
 //! | `sandbox.rs`, `network.rs` | Linux namespaces for a run, and network partitions |
+//! | `name_servers.rs` | DNS for such a network |
 //! | `forwarder.rs` | A TCP proxy that adds latency |
-//! | `failover/` | The gap in acknowledgements when a broker fails |
+//! | `failover/` | How long clients pause when a broker fails, or runs and does not work |
 //! | `nemesis/` | Seeded fault injection and the history checker |
 //! | `power/` | Killing all brokers, on disks that simulate power loss |
 //! | `volume.rs` | A small disk for one broker |
@@ -54,6 +55,7 @@ pub mod kube;
 pub mod library;
 pub mod load;
 pub mod monitoring;
+pub mod name_servers;
 pub mod nemesis;
 pub mod network;
 pub mod order;

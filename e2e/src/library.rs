@@ -422,6 +422,23 @@ impl Program {
         Process::start(format!("{} digest", self.library.name()), &mut command, self.parse)
     }
 
+    /// Starts a process with default settings that writes to each partition ten times a second, and
+    /// reads and commits in `group`. Supported for Java, Python and franz-go.
+    ///
+    /// # Errors
+    /// If the process cannot be started.
+    pub fn watch(
+        &self,
+        broker: &str,
+        topic: &str,
+        partitions: i32,
+        group: &str,
+    ) -> Result<Process> {
+        let mut command = self.command();
+        command.args(["watch", broker, topic, &partitions.to_string(), group]);
+        Process::start(format!("{} watcher", self.library.name()), &mut command, self.parse)
+    }
+
     fn command(&self) -> Command {
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]);

@@ -85,6 +85,21 @@ impl Network {
         address(id)
     }
 
+    /// Returns the ID and address of each broker.
+    pub fn addresses(&self) -> Vec<(i32, IpAddr)> {
+        self.brokers.iter().map(|id| (*id, address(*id))).collect()
+    }
+
+    /// Gives the sandbox's own namespace a second address, and returns it.
+    ///
+    /// # Errors
+    /// If it has one already.
+    pub fn add_host_address(&self) -> Result<IpAddr> {
+        let second = address(HOST_ID - 1);
+        ip(&format!("addr add {second}/24 dev {BRIDGE}"))?;
+        Ok(second)
+    }
+
     /// Returns the address at which brokers reach the sandbox's own namespace.
     pub fn host_address(&self) -> IpAddr {
         address(HOST_ID)
@@ -176,7 +191,21 @@ impl Network {
         run(&mut self.in_namespace(id, Command::new("nft").arg(rules))).map(drop)
     }
 
-    /// Removes the network partition of broker `id`.
+    /// Starts dropping the packets from other hosts to broker `id` that match an nftables
+    /// expression.
+    ///
+    /// # Errors
+    /// If a system command fails.
+    pub fn drop_inbound(&self, id: i32, expression: &str) -> Result<()> {
+        let rules = format!(
+            "table ip cut {{ chain input {{ type filter hook input priority 0; \
+             iif eth0 {expression} drop; }}; }}"
+        );
+        self.heal(id)?;
+        run(&mut self.in_namespace(id, Command::new("nft").arg(rules))).map(drop)
+    }
+
+    /// Stops dropping the packets of broker `id`.
     ///
     /// # Errors
     /// If a system command fails.

@@ -1,4 +1,4 @@
-//! A small disk for one broker: a file system on a loop device, which a test can fill.
+//! A small disk for one broker: a file system on a loop device, which a test can fill or freeze.
 //!
 //! It works only inside a sandbox (`sandbox.rs`), which cleans up the mounts of a killed run.
 
@@ -49,6 +49,20 @@ impl Volume {
     /// Returns the directory for a broker's data.
     pub fn data_dir(&self) -> PathBuf {
         self.mount_point.join("data")
+    }
+
+    /// Blocks every write until [`Self::thaw`].
+    ///
+    /// # Errors
+    /// If it is frozen already.
+    pub fn freeze(&self) -> Result<()> {
+        run(Command::new("fsfreeze").arg("--freeze").arg(&self.mount_point)).map(drop)
+    }
+
+    /// Lets writes continue, if the disk is frozen.
+    pub fn thaw(&self) {
+        // This fails if it is not frozen.
+        let _ = run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.mount_point));
     }
 
     /// Uses up all free space.

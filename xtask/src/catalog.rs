@@ -15,7 +15,7 @@ const CHECKS: &[Program] = &[
     ("cost", "Replication through the bucket, its faults, and balancing by traffic. Needs root."),
     ("dashboards", "All dashboard and alert queries, against Prometheus and three brokers."),
     ("exactly-once", "Transactional clients and the examples, while processes are killed."),
-    ("failover", "The pause in acknowledgements when a broker fails, compared with Kafka."),
+    ("failover", "How long clients pause when a broker fails or stalls, compared with Kafka."),
     ("groups", "Real clients with the consumer group protocol, while processes are killed."),
     ("migration", "A mirror of three secured Kafka brokers through faults, and its cut-over."),
     ("minio", "Encryption, a storage class and Object Lock on MinIO. Needs `minio`."),

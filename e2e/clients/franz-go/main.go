@@ -174,6 +174,58 @@ func consume(broker, topic, group string, session, heartbeat time.Duration, rack
 	client.Close()
 }
 
+// watch writes, reads and commits with the library's default settings.
+func watch(broker, topic, partitions, group string) {
+	count, err := strconv.Atoi(partitions)
+	if err != nil {
+		log.Fatal(err)
+	}
+	open := func(options ...kgo.Opt) *kgo.Client {
+		client, err := kgo.NewClient(append(options, kgo.SeedBrokers(strings.Split(broker, ",")...))...)
+		if err != nil {
+			log.Fatal(err)
+		}
+		return client
+	}
+	ctx := context.Background()
+	producer := open(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	consumer := open(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic))
+	go func() {
+		for n := 0; ; n++ {
+			for partition := range int32(count) {
+				record := &kgo.Record{Partition: partition, Value: []byte(strconv.Itoa(n))}
+				producer.Produce(ctx, record, func(acked *kgo.Record, err error) {
+					if err != nil {
+						say(map[string]any{"event": "failed", "n": n, "error": err.Error()})
+						return
+					}
+					say(map[string]any{"event": "acked", "n": n, "partition": acked.Partition, "offset": acked.Offset})
+				})
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	}()
+	go func() {
+		for {
+			offsets := consumer.UncommittedOffsets()[topic]
+			if err := consumer.CommitUncommittedOffsets(ctx); err == nil {
+				for partition, committed := range offsets {
+					say(map[string]any{"event": "committed", "partition": partition, "offset": committed.Offset})
+				}
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	}()
+	for {
+		consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
+			say(map[string]any{
+				"event": "record", "partition": r.Partition, "offset": r.Offset,
+				"value": string(r.Value), "timestamp": r.Timestamp.UnixMilli(),
+			})
+		})
+	}
+}
+
 func rewind(broker, topic, group string) {
 	ctx := context.Background()
 	admin := kadm.NewClient(connect(broker))
@@ -243,6 +295,8 @@ func main() {
 		consume(arguments[1], arguments[2], arguments[3], milliseconds(arguments[4]), milliseconds(arguments[5]), arguments[6:]...)
 	case "rewind":
 		rewind(arguments[1], arguments[2], arguments[3])
+	case "watch":
+		watch(arguments[1], arguments[2], arguments[3], arguments[4])
 	case "digest":
 		digest(arguments[1], arguments[2])
 	}

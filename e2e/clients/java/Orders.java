@@ -13,6 +13,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.TreeSet;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.zip.CRC32;
 import org.apache.kafka.clients.admin.Admin;
@@ -41,6 +43,7 @@ public final class Orders {
             case "consume" -> consume(arguments[1], arguments[2], arguments[3], arguments[4], arguments[5]);
             case "rewind" -> rewind(arguments[1], arguments[2], arguments[3]);
             case "digest" -> digest(arguments[1], arguments[2]);
+            case "watch" -> watch(arguments[1], arguments[2], Integer.parseInt(arguments[3]), arguments[4]);
             default -> throw new IllegalArgumentException(arguments[0]);
         }
     }
@@ -140,6 +143,42 @@ public final class Orders {
             }
         } catch (WakeupException stopped) {
             // Closing commits and leaves the group.
+        }
+    }
+
+    private static void watch(String broker, String topic, int partitions, String group) {
+        var producer = new KafkaProducer<>(Map.of("bootstrap.servers", broker), new StringSerializer(), new StringSerializer());
+        Executors.newSingleThreadScheduledExecutor().scheduleWithFixedDelay(new Runnable() {
+            private long rounds;
+
+            @Override
+            public void run() {
+                long n = rounds++;
+                for (int partition = 0; partition < partitions; partition++) {
+                    producer.send(new ProducerRecord<>(topic, partition, null, Long.toString(n)), (metadata, error) -> say(error != null
+                        ? event("failed").put("n", n).put("error", error.toString())
+                        : event("acked").put("n", n).put("partition", metadata.partition()).put("offset", metadata.offset())));
+                }
+            }
+        }, 0, 100, TimeUnit.MILLISECONDS);
+        Map<String, Object> settings = Map.of("bootstrap.servers", broker, "group.id", group, "auto.offset.reset", "earliest");
+        var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+        consumer.subscribe(List.of(topic));
+        AtomicBoolean committing = new AtomicBoolean();
+        while (true) {
+            for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(100))) {
+                say(event("record").put("partition", record.partition()).put("offset", record.offset())
+                    .put("value", record.value()).put("timestamp", record.timestamp()));
+            }
+            if (!committing.getAndSet(true)) {
+                consumer.commitAsync((offsets, error) -> {
+                    committing.set(false);
+                    if (error == null) {
+                        offsets.forEach((partition, committed) ->
+                            say(event("committed").put("partition", partition.partition()).put("offset", committed.offset())));
+                    }
+                });
+            }
         }
     }
 

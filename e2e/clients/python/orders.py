@@ -1,5 +1,6 @@
 """The order story's client in confluent-kafka. Verbs and lines are described in ../README.md."""
 
+import itertools
 import json
 import logging
 import os
@@ -136,6 +137,47 @@ def consume(broker, topic, group, session, heartbeat):
     return 0
 
 
+def watch(broker, topic, partitions, group):
+    def delivered(error, message):
+        if error is not None:
+            say("failed", n=int(message.value()), error=str(error))
+        else:
+            say("acked", n=int(message.value()), partition=message.partition(), offset=message.offset())
+
+    def committed(error, offsets):
+        nonlocal committing
+        committing = False
+        for each in offsets:
+            if error is None and each.error is None and each.offset >= 0:
+                say("committed", partition=each.partition, offset=each.offset)
+
+    producer = Producer({"bootstrap.servers": broker})
+    consumer = Consumer({
+        "bootstrap.servers": broker,
+        "group.id": group,
+        "auto.offset.reset": "earliest",
+        "on_commit": committed,
+    })
+    consumer.subscribe([topic])
+    committing = False
+    for n in itertools.count():
+        for partition in range(int(partitions)):
+            producer.produce(topic, str(n), partition=partition, on_delivery=delivered)
+        messages = [message for message in consumer.consume(10_000, 0.1) if not message.error()]
+        for message in messages:
+            say(
+                "record",
+                partition=message.partition(),
+                offset=message.offset(),
+                value=message.value().decode(),
+                timestamp=message.timestamp()[1],
+            )
+        if messages and not committing:
+            committing = True
+            consumer.commit(asynchronous=True)
+        producer.poll(0)
+
+
 def rewind(broker, topic, group):
     admin = AdminClient({"bootstrap.servers": broker})
     partitions = admin.list_topics(topic).topics[topic].partitions
@@ -181,5 +223,5 @@ def digest(broker, topic):
 
 
 if __name__ == "__main__":
-    verbs = {"produce": produce, "consume": consume, "rewind": rewind, "digest": digest}
+    verbs = {"produce": produce, "consume": consume, "rewind": rewind, "digest": digest, "watch": watch}
     sys.exit(verbs[sys.argv[1]](*sys.argv[2:]))

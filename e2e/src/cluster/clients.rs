@@ -87,26 +87,39 @@ impl Cluster {
             ..Default::default()
         };
         let group_id = Str::from(group);
-        let find = FindCoordinatorRequest {
-            coordinator_keys: vec![group_id.clone()],
-            ..Default::default()
-        };
         let commit = OffsetCommitRequest { group_id, topics: vec![topic], ..Default::default() };
         // Retry, because the first lookup creates the offsets topic, which the coordinators must
         // then load.
         wait_until(&format!("{group} has committed"), SETTLE_TIMEOUT, || {
-            let coordinator = self
-                .send_to_any(&find)?
-                .coordinators
-                .pop()
-                .context("no coordinator in the response")?;
-            let Some(node) = self.nodes.iter().find(|node| node.id == coordinator.node_id) else {
+            let coordinator = self.find_coordinator(group)?;
+            let Some(node) = self.nodes.iter().find(|node| node.id == coordinator) else {
                 return Ok(None);
             };
             let response = send_request(node.address, &commit, REQUEST_TIMEOUT)?;
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             Ok((partitions.filter(|it| it.error_code == 0).count() == offsets.len()).then_some(()))
         })
+    }
+
+    /// Returns the name of a group that broker `id` coordinates, which begins with `prefix`.
+    ///
+    /// # Errors
+    /// If there is none in time.
+    pub fn group_coordinated_by(&self, id: i32, prefix: &str) -> Result<String> {
+        let mut number = 0;
+        wait_until(&format!("broker {id} coordinates a group"), SETTLE_TIMEOUT, || {
+            number += 1;
+            let group = format!("{prefix}-{number}");
+            Ok((self.find_coordinator(&group)? == id).then_some(group))
+        })
+    }
+
+    /// Returns the ID of a group's coordinator, or -1 if it has none yet.
+    fn find_coordinator(&self, group: &str) -> Result<i32> {
+        let coordinator_keys = vec![Str::from(group)];
+        let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
+        let coordinator = self.send_to_any(&request)?.coordinators.pop();
+        Ok(coordinator.context("no coordinator in the response")?.node_id)
     }
 
     /// Starts `kcat` as the only member of a group, without ever committing, and waits for its

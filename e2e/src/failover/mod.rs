@@ -3,6 +3,7 @@
 //! broker's return and the transfer of leadership back to it are measured too.
 
 mod gap;
+pub mod lasting;
 mod report;
 
 use std::time::Duration;
