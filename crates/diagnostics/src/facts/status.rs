@@ -79,6 +79,9 @@ pub async fn gather(
             .add(&mut facts, "reassignments", async |it| add_reassignments(admin, it).await)
             .await;
         deadline.add(&mut facts, "mirrors", async |it| super::mirrors::add(admin, it).await).await;
+        // This needs the mirrors, whose transactions no local coordinator knows.
+        let transactions = async |it: &mut Facts| super::transactions::add_open(admin, it).await;
+        deadline.add(&mut facts, "open transactions", transactions).await;
     }
     if brokers.is_ok() {
         deadline.add(&mut facts, "maintenance", async |it| add_maintenance(admin, it).await).await;
@@ -105,8 +108,6 @@ async fn add_from_brokers(admin: &Admin, deadline: &Deadline, facts: &mut Facts)
         }
     };
     deadline.add(facts, "log starts", starts).await;
-    let transactions = async |it: &mut Facts| super::transactions::add_open(admin, it).await;
-    deadline.add(facts, "open transactions", transactions).await;
     deadline.add(facts, "traffic", async |it| add_throttled_topics(admin, it).await).await;
 }
 
