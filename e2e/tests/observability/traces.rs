@@ -54,6 +54,7 @@ fn inter_broker_requests_join_the_client_request_trace() -> Result<()> {
     }
 
     collector.kill()?;
+    send_request(address, &DescribeClusterRequest::default(), TIMEOUT)?;
     wait_for_log_line(&cluster, "trace export failed")?;
     cluster.create_topic("orders", 1)?;
     cluster.produce("orders", "it serves as ever\n")
