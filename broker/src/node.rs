@@ -70,12 +70,11 @@ impl Node {
     pub(crate) fn advertised_controller(&self) -> BrokerId {
         let preferred = self.leadership().leader.unwrap_or(self.id);
         let image = &self.state().image;
-        // Prefer the active controller if it is a live broker, otherwise take the first live
-        // broker.
+        // Prefer a healthy broker, and among those the active controller.
         image
             .live_brokers()
             .map(|(id, _)| id)
-            .min_by_key(|id| *id != preferred)
+            .min_by_key(|id| (image.degradation(*id).is_some(), *id != preferred))
             .unwrap_or(preferred)
     }
 

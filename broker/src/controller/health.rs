@@ -63,6 +63,11 @@ pub(super) fn cluster_wall_ms(active: &ActiveController) -> Option<i64> {
         .cluster_wall_ms(&active.node.state().image, active.node.world.clock.tick())
 }
 
+/// Whether node `from` has just reported that `to` answers its probes.
+pub(super) fn reaches(active: &ActiveController, from: BrokerId, to: BrokerId) -> bool {
+    state(active).is_some_and(|it| it.tracker.reaches(from, to, active.node.world.clock.tick()))
+}
+
 impl ActiveController {
     /// Returns why a node is degraded. Unlike the metadata, this also knows it during an upgrade.
     pub(crate) fn degraded_reason(&self, id: BrokerId, epoch: i64) -> Option<DegradedReason> {

@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use engine::broker_sessions::{BrokerSessions, Effect, Event, SessionConfig};
+use engine::health::{Contact, is_cut_off_from};
 use engine::metadata::Decision;
 use engine::{BrokerId, Now};
 use futures_util::future::join_all;
 use tokio::sync::Notify;
 use world::tasks::spawn_local;
 
-use super::ActiveController;
+use super::{ActiveController, health};
 use crate::quorum::VoterProgress;
 
 /// The delay after a failed attempt to fence a broker.
@@ -24,8 +25,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// If the expiry check runs later than this after a session's deadline, this node counts as having
 /// stalled.
 const STALL_MIN: Duration = Duration::from_millis(100);
-/// A node steps down at most this often because it hears no voter. If its successors hear none
-/// either, the voters are at fault and have to be fenced.
+/// A node steps down at most this often because it hears nobody. If its successors hear nobody
+/// either, the others are at fault and have to be fenced.
 const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The sessions of the brokers that send heartbeats to this node. Any thread may update it.
@@ -83,9 +84,9 @@ pub(crate) async fn run_session_expiry(
                 if deadline.is_some_and(|it| clock.tick() > it + STALL_MIN) {
                     let _ = step(&active, Event::Stalled);
                 }
-                if clock.tick() >= next_step_down_at && hears_no_voter(&active).await {
+                if clock.tick() >= next_step_down_at && is_cut_off(&active).await {
                     next_step_down_at = clock.tick() + STEP_DOWN_INTERVAL;
-                    active.quorum.step_down("the other voters cannot reach it").await;
+                    active.quorum.step_down("other nodes run, but cannot reach it").await;
                 } else if !fence_expired(&active, active_term.unwrap_or_default()).await {
                     clock.sleep(RETRY_BACKOFF).await;
                 }
@@ -95,19 +96,26 @@ pub(crate) async fn run_session_expiry(
     }
 }
 
-/// Whether the heartbeats of all other voters are overdue, although those answer this node's own
-/// messages. Its port is then closed to them, and fencing them would stop the cluster.
-async fn hears_no_voter(active: &ActiveController) -> bool {
+/// Whether this node hears none of the other voters, or none of the brokers, although they run.
+async fn is_cut_off(active: &ActiveController) -> bool {
     let Some(progress) = active.quorum.progress().await else { return false };
     let (state, now) = (active.node.state(), active.node.now());
     let half_session = session_config(active).timeout / 2;
     let soon = Now { tick: now.after(half_session), ..now };
-    let answers = |it: &&VoterProgress| it.since_last_ack.is_some_and(|ago| ago < half_session);
-    let others = progress.voters.iter().filter(|it| it.id != active.node.id).filter(answers);
-    let unfenced = others.filter(|it| state.image.is_running(it.id));
-    let sessions = active.heartbeats.sessions();
-    let are_heard: Vec<bool> = unfenced.map(|it| sessions.is_alive(it.id, soon)).collect();
-    are_heard.len() > 1 && !are_heard.contains(&true)
+    let is_other = |id: BrokerId| id != active.node.id && state.image.is_running(id);
+    let answers = |it: &VoterProgress| it.since_last_ack.is_some_and(|ago| ago < half_session);
+    let contact = |id: BrokerId, is_known_to_run: bool| Contact {
+        is_heard: active.heartbeats.sessions().is_alive(id, soon),
+        is_known_to_run,
+    };
+    let voters = || progress.voters.iter().filter(|it| is_other(it.id));
+    let is_reached = |id: BrokerId| voters().any(|voter| health::reaches(active, voter.id, id));
+    let brokers = state.image.live_brokers().map(|(id, _)| id).filter(|id| is_other(*id));
+    let groups: [Vec<Contact>; 2] = [
+        voters().map(|it| contact(it.id, answers(it))).collect(),
+        brokers.map(|id| contact(id, is_reached(id))).collect(),
+    ];
+    groups.iter().any(|group| is_cut_off_from(group))
 }
 
 /// Discards what was recorded before this node became the active controller, and gives every

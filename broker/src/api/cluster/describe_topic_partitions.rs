@@ -40,7 +40,8 @@ pub(crate) async fn handle(
                 .filter(|name| ctx.would_allow(Operation::Describe, ResourceType::Topic, name)),
         );
     }
-    let reachable = state.image.live_brokers().filter(|(_, it)| ctx.address_of(it).is_some());
+    let reachable =
+        state.image.brokers_for_clients().filter(|(_, it)| ctx.address_of(it).is_some());
     let reachable: BTreeSet<BrokerId> = reachable.map(|(id, _)| id).collect();
     let mut remaining = request
         .response_partition_limit

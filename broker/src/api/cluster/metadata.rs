@@ -123,7 +123,7 @@ pub(crate) async fn handle(ctx: RequestContext, request: MetadataRequest) -> Met
 }
 
 fn live_brokers(ctx: &RequestContext, state: &State) -> Vec<MetadataResponseBroker> {
-    let brokers = state.image.live_brokers().filter_map(|(id, broker)| {
+    let brokers = state.image.brokers_for_clients().filter_map(|(id, broker)| {
         let (host, port) = ctx.address_of(broker)?;
         Some(MetadataResponseBroker {
             node_id: id.0,

@@ -7,8 +7,11 @@ use crate::facts::{Facts, OffsetFacts, TopicFacts};
 const SAFE_REPLICAS: usize = 3;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    let brokers =
-        facts.brokers.values().filter(|it| (it.is_serving || !it.is_up) && !it.is_draining).count();
+    let brokers = facts
+        .brokers
+        .values()
+        .filter(|it| (it.is_serving || !it.is_up || it.degraded.is_some()) && !it.is_draining)
+        .count();
     if brokers < 2 {
         // A single broker cannot replicate.
         return Vec::new();

@@ -14,6 +14,8 @@ use crate::metadata::{Degradation, DegradedBroker, Image};
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 /// A node that is degraded again within this time of its return has a relapse.
 const RELAPSE_WINDOW: Duration = Duration::from_secs(3600);
+/// For how long an answered probe shows that a node runs. It is less than the default session timeout.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The reports of the nodes, and the decisions about them.
 ///
@@ -101,6 +103,15 @@ impl HealthTracker {
             Some(DegradedBroker { id: *id, epoch: it.epoch, degradation: it.degradation? })
         });
         degraded.collect()
+    }
+
+    /// Whether node `from` has just reported that `to` answers its probes.
+    pub fn reaches(&self, from: BrokerId, to: BrokerId, now: Duration) -> bool {
+        let report = self.nodes.get(&from).and_then(|it| it.report.as_ref());
+        let stall = report.and_then(|(at, report)| {
+            Some(report.peers.get(&to.0)?.current + now.saturating_sub(*at))
+        });
+        stall.is_some_and(|it| it < ANSWER_AGE_MAX)
     }
 
     /// Returns the wall-clock time on which a majority of the registered nodes agrees.

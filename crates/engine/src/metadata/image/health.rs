@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use wire::private::health::DegradedReason;
 
-use super::{Image, Partition};
+use super::{Broker, Image, Partition};
 use crate::ids::BrokerId;
 
 /// The state of a degraded node. It ends when the node registers a new process.
@@ -37,6 +37,15 @@ impl Image {
     /// Returns all degradations, in node ID order.
     pub fn degradations(&self) -> impl Iterator<Item = (BrokerId, Degradation)> {
         self.degradations.iter().map(|(id, degradation)| (*id, *degradation))
+    }
+
+    /// Returns the live brokers, without the degraded ones that lead nothing. Clients send some
+    /// requests to every broker that they know of, and fail if one does not respond.
+    pub fn brokers_for_clients(&self) -> impl Iterator<Item = (BrokerId, &Arc<Broker>)> {
+        let leads = |id: BrokerId| {
+            self.topics().flat_map(|topic| &topic.partitions).any(|it| it.leader == Some(id))
+        };
+        self.live_brokers().filter(move |(id, _)| self.degradation(*id).is_none() || leads(*id))
     }
 
     /// Whether a broker may join a partition's ISR. A degraded one may only if the partition cannot

@@ -12,6 +12,7 @@ use world::simulated::{Hang, HostNetFaults, PoolLatency};
 
 use crate::cluster::{Cluster, NODES, TIMEOUT, run_with};
 use crate::controllers::{BROKERS, DEDICATED, start_brokers};
+use crate::maintenance::send_to;
 
 const SECOND: Duration = Duration::from_secs(1);
 const SETTINGS: [(&str, &str); 3] = [
@@ -145,6 +146,34 @@ fn controller_steps_down_if_it_cannot_write_or_be_reached() {
             assert!(write_all(&producer(cluster, Acks::All), "orders").await, "seed {seed}");
         });
     }
+}
+
+#[test]
+fn dedicated_controller_steps_down_if_no_broker_can_reach_it() {
+    run_with(5212, &DEDICATED, async |cluster| {
+        start_brokers(cluster).await;
+        create(cluster, "orders", 2).await;
+        let controller = cluster.leader_excluding(&[]).expect("there is a controller");
+        for id in BROKERS {
+            cluster.simulation.block_link(cluster.host(id), cluster.host(controller));
+            cluster.simulation.block_link(cluster.host(controller), cluster.host(id));
+        }
+        cluster.simulation.sleep(8 * SECOND).await;
+        assert!(cluster.leader_excluding(&[controller]).is_some());
+        assert!(write_all(&producer(cluster, Acks::All), "orders").await);
+    });
+}
+
+#[test]
+fn admin_clients_are_not_sent_to_a_degraded_broker() {
+    run_with(5213, &DEDICATED, async |cluster| {
+        start_brokers(cluster).await;
+        cluster.simulation.set_hang(cluster.host(BROKERS[0]), BLOCKED_SHARD);
+        cluster.simulation.sleep(8 * SECOND).await;
+        let metadata = send_to(cluster, BROKERS[1], MetadataRequest::default()).await;
+        let listed: Vec<i32> = metadata.brokers.iter().map(|it| it.node_id).collect();
+        assert_eq!((metadata.controller_id, listed), (BROKERS[1], vec![BROKERS[1]]));
+    });
 }
 
 #[test]
