@@ -58,10 +58,17 @@ fn invariants() -> Vec<Property<Replication>> {
         Property::always(NO_COMMITTED_TRUNCATION, |model: &Replication, state: &State| {
             model.scenario.may_lose_unflushed() || !state.history.was_committed_truncated
         }),
-        // A fenced leader may serve until its lease expires, which the model does not time.
+        // A fenced leader may serve until its lease expires, which the model does not time. So may a
+        // demoted one, whose next heartbeat suspends the lease until it has applied the change.
         Property::always(WATERMARK_MONOTONIC, |model, state: &State| {
-            let is_exposed =
-                |idx: &usize| !state.is_fenced(*idx) && model.exposes_watermark(&state.nodes[*idx]);
+            let may_be_demoted = |node: &Node| {
+                state.budget.demotions < model.scenario.budget.demotions
+                    && node.leader_epoch() < Some(state.metadata.partition.leader_epoch)
+            };
+            let is_exposed = |idx: &usize| {
+                let node = &state.nodes[*idx];
+                !state.is_fenced(*idx) && !may_be_demoted(node) && model.exposes_watermark(node)
+            };
             let leaders = (0..BROKERS).filter(|idx| state.nodes[*idx].leader_state().is_some());
             let watermarks =
                 leaders.filter(is_exposed).map(|idx| state.nodes[idx].disk.high_watermark);
