@@ -22,6 +22,27 @@ use crate::node::Node;
 /// controller grants before it can replace a leader.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(1);
 
+/// A follower's fetches without a controller, since the last gap of [`CONFIRMATION_TIME`].
+///
+/// One fetch proves nothing, because it may have waited in a socket while this process was paused.
+/// Such fetches arrive together, and a later one needs a response first.
+#[derive(Clone, Copy)]
+struct FetchRun {
+    first_at: Duration,
+    last_at: Duration,
+}
+
+impl FetchRun {
+    fn extend(run: Option<Self>, now: Duration) -> Self {
+        let run = run.filter(|it| now < it.last_at + CONFIRMATION_TIME);
+        Self { first_at: run.map_or(now, |it| it.first_at), last_at: now }
+    }
+
+    fn confirms(self, now: Duration) -> bool {
+        self.last_at >= self.first_at + CONFIRMATION_TIME && now < self.last_at + CONFIRMATION_TIME
+    }
+}
+
 /// This broker's evidence that it is still current. Shared by all threads.
 pub(crate) struct LeaderLease {
     node: Arc<Node>,
@@ -29,8 +50,7 @@ pub(crate) struct LeaderLease {
     until_ms: AtomicU64,
     /// The metadata offset that the shards must have applied.
     required_offset: AtomicU64,
-    /// When each follower's confirmation ends.
-    confirmations: Mutex<BTreeMap<BrokerId, Duration>>,
+    confirmations: Mutex<BTreeMap<BrokerId, FetchRun>>,
     /// Whether the lease has been expired for longer than an election of the controller takes.
     is_lost: AtomicBool,
 }
@@ -84,13 +104,15 @@ impl LeaderLease {
     pub(crate) fn on_fetch_without_controller(&self, follower: BrokerId, offset: i64, now: Now) {
         let is_current = u64::try_from(offset).is_ok_and(|it| it <= self.node.applied.lowest());
         if is_current && self.node.state().image.broker(follower).is_some() {
-            lock(&self.confirmations).insert(follower, now.after(CONFIRMATION_TIME));
+            let mut runs = lock(&self.confirmations);
+            let run = FetchRun::extend(runs.get(&follower).copied(), now.tick);
+            runs.insert(follower, run);
         }
     }
 
     /// Whether a follower has just shown that it knows of no later leader.
     pub(crate) fn is_confirmed_by(&self, follower: BrokerId, now: Now) -> bool {
-        lock(&self.confirmations).get(&follower).is_some_and(|until| now.tick < *until)
+        lock(&self.confirmations).get(&follower).is_some_and(|run| run.confirms(now.tick))
             && self.has_required_metadata()
     }
 
@@ -107,10 +129,31 @@ impl LeaderLease {
     pub(crate) fn is_cut_off(&self, now: Now) -> bool {
         self.is_lost.load(Ordering::Relaxed)
             && !self.is_valid(now)
-            && lock(&self.confirmations).values().all(|until| *until <= now.tick)
+            && lock(&self.confirmations).values().all(|run| !run.confirms(now.tick))
     }
 }
 
 pub(super) fn millis(tick: Duration) -> u64 {
     u64::try_from(tick.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_fetches_that_keep_arriving_confirm() {
+        let cases: [(&[u64], u64, bool); 5] = [
+            (&[0, 500], 500, false),
+            (&[0, 500, 1000], 1999, true),
+            (&[0, 500, 1000], 2000, false),
+            (&[0, 500, 1000, 9000, 9001], 9001, false),
+            (&[0, 9000, 9500, 10_000], 10_000, true),
+        ];
+        for (fetches_ms, now_ms, expected) in cases {
+            let extend = |run, ms: &u64| Some(FetchRun::extend(run, Duration::from_millis(*ms)));
+            let run = fetches_ms.iter().fold(None, extend).unwrap();
+            assert_eq!(run.confirms(Duration::from_millis(now_ms)), expected, "{fetches_ms:?}");
+        }
+    }
 }
