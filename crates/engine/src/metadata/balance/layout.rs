@@ -10,7 +10,7 @@ use crate::ids::{BrokerId, TopicId};
 use super::super::Resource;
 use super::super::capacity::{FILL_MAX_PERCENT, Room};
 use super::super::image::{Image, Partition, Topic};
-use super::super::partitions::{accepts_leadership, is_active};
+use super::super::partitions::accepts_leadership;
 use super::{BrokerUsage, LeaderChange, Loads, Move, PlanInput};
 
 /// An index into [`Layout::brokers`].
@@ -132,7 +132,7 @@ impl Layout {
                 .position(|rack| *rack == rack_of(id))
                 .expect("every broker's rack was collected"),
             accepts_replicas: candidate_ids.contains(&id),
-            can_move_replicas: is_active(image, id),
+            can_move_replicas: image.is_active(id),
             may_lead: accepts_leadership(image, id),
             replicas: BTreeSet::new(),
             bytes: 0,

@@ -13,7 +13,7 @@ use super::super::decision::Decision;
 use super::super::features::{LEVEL_MAINTENANCE, LevelTooLow};
 use super::super::image::{Drain, Image, Partition, Topic, broker_loads};
 use super::super::partitions::{
-    PartitionChangeBuilder, accepts_leadership, begin_reassignment, candidates, is_active,
+    PartitionChangeBuilder, accepts_leadership, begin_reassignment, candidates,
 };
 use super::super::record::Record;
 use super::super::topic_settings::TopicSettings;
@@ -122,7 +122,7 @@ impl<'a> Balancer<'a> {
 
     /// Returns the reason why a plan cannot rely on this measurement, if there is one.
     pub fn measurement_blocker(&self, loads: &Loads) -> Option<BalanceBlocker> {
-        let unknown = loads.space.unknown.iter().find(|id| is_active(self.image, **id));
+        let unknown = loads.space.unknown.iter().find(|id| self.image.is_active(**id));
         unknown.copied().map(BalanceBlocker::UnknownSpace)
     }
 

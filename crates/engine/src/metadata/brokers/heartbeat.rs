@@ -12,7 +12,7 @@ use super::ClusterControl;
 use crate::metadata::brokers::change_broker_record;
 use crate::metadata::decision::Decision;
 use crate::metadata::image::{Broker, Partition, UnknownBroker};
-use crate::metadata::partitions::{is_active, is_live};
+use crate::metadata::partitions::is_live;
 use crate::metadata::record::Record;
 
 /// A broker's heartbeat request.
@@ -90,7 +90,7 @@ impl ClusterControl<'_> {
     fn must_delay_shutdown(&self, id: BrokerId) -> bool {
         let needs_broker = |Partition { leader, replicas, isr, .. }: &Partition| {
             let is_other_live = |other: &BrokerId| *other != id && is_live(self.image, *other);
-            let may_lead = |other: &BrokerId| *other != id && is_active(self.image, *other);
+            let may_lead = |other: &BrokerId| *other != id && self.image.is_active(*other);
             let is_in_sync_with_others = isr.contains(&id) && isr.iter().any(is_other_live);
             is_in_sync_with_others || (*leader == Some(id) && replicas.iter().any(may_lead))
         };

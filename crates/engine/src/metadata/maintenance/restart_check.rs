@@ -10,7 +10,7 @@ use std::fmt;
 use crate::ids::{BrokerId, TopicPartition};
 
 use super::super::image::{Broker, Drain, Partition, Topic, UnknownBroker};
-use super::super::partitions::{is_active, is_live};
+use super::super::partitions::is_live;
 use super::DisruptionControl;
 
 /// A current or configured voter of the metadata quorum, as known to the quorum leader.
@@ -151,10 +151,10 @@ impl DisruptionControl<'_> {
         let Partition { leader, replicas, isr, elr, removing, .. } = partition;
         // A replica that is about to be reassigned away does not count as available.
         let is_completing_reassignment =
-            partition.can_complete_reassignment(min_isr, |id| is_active(self.image, id));
+            partition.can_complete_reassignment(min_isr, |id| self.image.is_active(id));
         let stays_available = |id: &BrokerId| {
             !restarting.contains(id)
-                && is_active(self.image, *id)
+                && self.image.is_active(*id)
                 && !(is_completing_reassignment && removing.contains(id))
         };
         let topic_partition = || TopicPartition::new(topic.name.clone(), index);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::change::{accepts_leadership, is_active};
+use super::change::accepts_leadership;
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::metadata::capacity::Disks;
 use crate::metadata::image::{Broker, Drain, Image, Partition};
@@ -67,7 +67,7 @@ fn assignable_brokers(image: &Image, active: bool) -> impl Iterator<Item = Candi
     let is_assignable = move |(id, broker): &(BrokerId, &Arc<Broker>)| {
         let is_fully_drained = image.drain(*id) == Some(Drain::All);
         let may_hold = !broker.cordoned && !broker.is_controller_only;
-        is_active(image, *id) == active && may_hold && !is_fully_drained
+        image.is_active(*id) == active && may_hold && !is_fully_drained
     };
     let brokers = image.brokers().filter(is_assignable);
     brokers.map(|(id, broker)| Candidate { id, rack: broker.rack.clone() })
@@ -83,7 +83,7 @@ pub(in crate::metadata) fn new_partitions(
     let first = i32::try_from(first).expect("partition counts fit in 32 bits");
     let record = |(index, replicas): (i32, Vec<BrokerId>)| {
         let mut isr: Vec<BrokerId> =
-            replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
+            replicas.iter().copied().filter(|id| image.is_active(*id)).collect();
         if isr.is_empty() {
             isr.extend(replicas.iter().filter(|id| image.is_running(**id)));
         }

@@ -141,7 +141,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     pub(in crate::metadata) fn transfer_leadership(mut self, stopping: BrokerId) -> Self {
         if self.next.leader == Some(stopping) {
             let isr = self.next.isr.iter().copied();
-            let may_lead = |id: &BrokerId| *id != stopping && is_active(self.image, *id);
+            let may_lead = |id: &BrokerId| *id != stopping && self.image.is_active(*id);
             let successors: Vec<BrokerId> = isr.filter(may_lead).collect();
             self.next.leader = self.choose_leader(&successors).or(self.next.leader);
         }
@@ -156,7 +156,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         // and then keep the records that it acknowledged alone.
         let has_lost_followers = degradation.reason == DegradedReason::Unreachable
             && self.next.isr == [leader]
-            && self.next.elr.iter().any(|id| is_active(self.image, *id));
+            && self.next.elr.iter().any(|id| self.image.is_active(*id));
         if has_lost_followers {
             self.remove_from_isr(leader)
         } else {
@@ -254,7 +254,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             |id: &BrokerId| !projected.isr.contains(id) && self.incomplete_replica != Some(*id);
         let leaving: Vec<BrokerId> = self.current.isr.iter().copied().filter(is_leaving).collect();
         projected.elr.extend(leaving);
-        if !projected.can_complete_reassignment(self.min_isr, |id| is_active(self.image, id)) {
+        if !projected.can_complete_reassignment(self.min_isr, |id| self.image.is_active(id)) {
             return;
         }
         let is_removing = |id: &BrokerId| self.next.removing.contains(id);
@@ -325,7 +325,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         let first_where = |predicate: fn(&Image, BrokerId) -> bool| {
             live.iter().copied().find(|id| predicate(self.image, *id))
         };
-        first_where(accepts_leadership).or_else(|| first_where(is_active)).or(live.first().copied())
+        first_where(accepts_leadership)
+            .or_else(|| first_where(Image::is_active))
+            .or(live.first().copied())
     }
 
     /// Updates the ELR. While the ISR is too small to commit, former ISR members keep all committed
@@ -353,14 +355,9 @@ pub(in crate::metadata) fn is_live(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| !broker.fenced)
 }
 
-/// Whether a broker is live, and neither stopping nor degraded.
-pub(in crate::metadata) fn is_active(image: &Image, id: BrokerId) -> bool {
-    image.is_active(id)
-}
-
 /// Whether a broker is active and not draining, so that leaderships may be moved to it.
 pub(in crate::metadata) fn accepts_leadership(image: &Image, id: BrokerId) -> bool {
-    is_active(image, id) && image.drain(id).is_none()
+    image.is_active(id) && image.drain(id).is_none()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::super::decision::Decision;
 use super::super::image::{Image, Partition};
 use super::super::record::Record;
 use super::ReplicationControl;
-use super::change::{PartitionChangeBuilder, is_active, is_live};
+use super::change::{PartitionChangeBuilder, is_live};
 
 /// A planned change of one partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Handover {
         let partition = image.topic_by_id(self.topic_id)?.partition(self.index)?;
         let is_possible = partition.leader == Some(self.leader)
             && partition.isr.contains(&self.successor)
-            && is_active(image, self.successor);
+            && image.is_active(self.successor);
         is_possible.then_some(HandoverAttempt {
             handover: self,
             partition_epoch: partition.partition_epoch,
@@ -66,7 +66,7 @@ impl ReplicationControl<'_> {
         records.retain_mut(|record| {
             let planned = self
                 .handover_in(record)
-                .filter(|(it, _)| is_live(&after, it.leader) && is_active(&after, it.successor));
+                .filter(|(it, _)| is_live(&after, it.leader) && after.is_active(it.successor));
             let (Some((handover, current)), Record::Partition { partition, .. }) =
                 (planned, record)
             else {

@@ -17,7 +17,7 @@ use super::super::decision::Decision;
 use super::super::image::{Partition, Topic};
 use super::super::record::Record;
 use super::ReplicationControl;
-use super::change::{PartitionChangeBuilder, is_active, is_live};
+use super::change::{PartitionChangeBuilder, is_live};
 
 /// A replica that leaves the ISR once its broker confirms that another broker leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +66,7 @@ impl ReplicationControl<'_> {
                 |id: &BrokerId| partition_removals.iter().any(|it| it.broker == *id);
             let to_remove = self.replicas_to_remove(topic, partition);
             // A stopping or degraded broker cannot rejoin, so it need not wait for the others.
-            let is_inactive = |id: &BrokerId| !is_active(self.image, *id);
+            let is_inactive = |id: &BrokerId| !self.image.is_active(*id);
             let all_confirmed = to_remove.iter().filter(|id| !is_inactive(id)).all(has_confirmed);
             let mut change = PartitionChangeBuilder::new(
                 self.image,
@@ -91,7 +91,7 @@ impl ReplicationControl<'_> {
             return Vec::new();
         };
         let is_reassigned_away = |id: &BrokerId| {
-            let is_broker_active = |id| is_active(self.image, id);
+            let is_broker_active = |id| self.image.is_active(id);
             // A leader that is being removed hands over first.
             removing.contains(id)
                 && !removing.contains(leader)
@@ -100,7 +100,7 @@ impl ReplicationControl<'_> {
         };
         let is_stopping = |id: &BrokerId| is_live(self.image, *id) && !self.image.is_running(*id);
         let is_spare = |id: &BrokerId| {
-            let stays = |id: &&BrokerId| *id == leader || is_active(self.image, **id);
+            let stays = |id: &&BrokerId| *id == leader || self.image.is_active(**id);
             self.image.degradation(*id).is_some()
                 && isr.iter().filter(stays).count()
                     >= partition.effective_min_isr(self.topic_settings.min_isr(topic))

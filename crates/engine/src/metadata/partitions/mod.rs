@@ -16,7 +16,7 @@ mod speed_test;
 
 pub use alter_partition::{AlterPartition, AlterPartitionError, AlterPartitionReply};
 pub(super) use assignment::{candidates, candidates_for, new_partitions, validate_assignment};
-pub(super) use change::{PartitionChangeBuilder, accepts_leadership, is_active, is_live};
+pub(super) use change::{PartitionChangeBuilder, accepts_leadership, is_live};
 pub use elections::{ElectLeaderError, ElectLeadersReply, ElectionType};
 pub use handover::{Handover, HandoverAttempt};
 pub use health::{PartitionChangeCounts, PartitionHealth};
