@@ -306,6 +306,15 @@ impl Cluster {
         }
     }
 
+    /// Finds a broker that serves requests, unless one has already done so. A starting or degraded
+    /// broker may accept a connection, and close it at the first request.
+    pub(crate) async fn discover(&self) -> Result<(), Error> {
+        if self.inner.metadata.borrow().brokers.is_empty() {
+            self.retry(async || self.metadata(Some(&[])).await).await?;
+        }
+        Ok(())
+    }
+
     /// Clears the cached leaders and coordinators, so that the next request looks them up again.
     pub fn invalidate_cache(&self) {
         self.inner.metadata.borrow_mut().topics.clear();

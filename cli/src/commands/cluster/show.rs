@@ -51,6 +51,8 @@ struct Status {
     controller: Option<i32>,
     brokers: usize,
     brokers_up: usize,
+    /// Those that are up, but degraded.
+    brokers_degraded: usize,
     partitions: usize,
     without_leader: usize,
     under_replicated: usize,
@@ -94,8 +96,12 @@ pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
         let mut table = Table::new(&["CLUSTER", &status.cluster_id]);
         let controller = status.controller.map_or("none".to_owned(), |id| format!("broker {id}"));
         table.row(["controller".to_owned(), controller]);
-        table
-            .row(["brokers".to_owned(), format!("{} of {} up", status.brokers_up, status.brokers)]);
+        let up = format!("{} of {} up", status.brokers_up, status.brokers);
+        let brokers = match status.brokers_degraded {
+            0 => up,
+            degraded => format!("{up}, {degraded} degraded"),
+        };
+        table.row(["brokers".to_owned(), brokers]);
         table.row([
             "partitions".to_owned(),
             format!(
@@ -117,6 +123,10 @@ async fn collect_status(admin: &Admin) -> Result<Status, Failure> {
         controller: brokers.iter().find(|it| it.is_controller).map(|it| it.id),
         brokers: brokers.len(),
         brokers_up: brokers.iter().filter(|it| !it.is_fenced).count(),
+        brokers_degraded: brokers
+            .iter()
+            .filter(|it| !it.is_fenced && it.degraded.is_some())
+            .count(),
         partitions: partitions().count(),
         without_leader: partitions().filter(|it| it.leader.is_none()).count(),
         under_replicated: partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
@@ -291,7 +301,7 @@ pub(super) fn restart_check(args: &RestartCheckArgs) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new("not safe to restart now")
-        .hint("wait until `klamm cluster brokers` shows all brokers up and in sync"))
+        .hint("wait until `klamm cluster brokers` shows all brokers up, in sync and not degraded"))
 }
 
 fn accepted_label(is_accepted: bool) -> &'static str {

@@ -76,6 +76,7 @@ impl Admin {
         &self,
         mut attempt: impl AsyncFnMut() -> Result<T, Error>,
     ) -> Result<T, Error> {
+        self.cluster.discover().await?;
         self.cluster
             .retry(async || match attempt().await {
                 Err(error @ (Error::Disconnected { .. } | Error::TimedOut { .. })) => {

@@ -181,19 +181,17 @@ fn parse_response(response: Response<String>, local_time_ms: i64) -> Result<Metr
 /// Scrapes all brokers that are reachable from this host and adds the results to `facts`. Returns
 /// the pages by broker id.
 pub async fn scrape_all(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
-    let targets =
-        facts.brokers.iter().filter(|(_, broker)| broker.is_serving).map(|(id, broker)| {
-            (
-                *id,
-                broker
-                    .settings
-                    .get(HTTP_LISTENER_KEY)
-                    .and_then(|listener| metrics_address(&broker.address, listener)),
-            )
-        });
+    let serving = facts.brokers.iter().filter(|(_, broker)| broker.is_serving);
+    let targets = serving.map(|(id, broker)| {
+        let listener = http_listener(facts, broker);
+        (*id, listener.and_then(|listener| metrics_address(&broker.address, listener)))
+    });
     let scrape = async |(id, target): (i32, Option<(String, u16)>)| match target {
         Some((host, port)) => (id, metrics(world, &host, port).await),
-        None => (id, Err(format!("{HTTP_LISTENER_KEY} is off or not reachable from this machine"))),
+        None => {
+            let reason = "is off, unknown or not reachable from this machine";
+            (id, Err(format!("{HTTP_LISTENER_KEY} {reason}")))
+        }
     };
     // Scrape concurrently: behind a firewall that drops packets, each request takes the full
     // timeout.
@@ -214,6 +212,19 @@ pub async fn scrape_all(world: &World, facts: &mut Facts) -> BTreeMap<i32, Strin
         }
     }
     pages
+}
+
+/// Returns a broker's HTTP listener. A degraded broker may serve metrics but not its settings. If it
+/// has a host of its own, it is then assumed to be configured like another one.
+fn http_listener<'a>(facts: &'a Facts, broker: &'a BrokerFacts) -> Option<&'a str> {
+    let host = |it: &'a BrokerFacts| split_address(&it.address).ok().map(|(host, _)| host);
+    let listener = |it: &'a BrokerFacts| it.settings.get(HTTP_LISTENER_KEY).map(String::as_str);
+    let has_own_host = facts.brokers.values().filter(|it| host(it) == host(broker)).count() == 1;
+    if broker.settings.is_empty() && broker.degraded.is_some() && has_own_host {
+        facts.brokers.values().find_map(listener)
+    } else {
+        listener(broker)
+    }
 }
 
 /// Returns the host and port at which to scrape the broker at `address`. Returns `None` if

@@ -30,7 +30,7 @@ pub enum ElectLeaderError {
     #[error("leader election is not needed")]
     NotNeeded,
     /// Maps to `PREFERRED_LEADER_NOT_AVAILABLE`.
-    #[error("the preferred leader {id} is out of sync, offline or drained")]
+    #[error("the preferred leader {id} is out of sync, offline, degraded or drained")]
     PreferredNotAvailable {
         /// The preferred leader.
         id: BrokerId,
