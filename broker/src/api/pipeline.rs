@@ -82,6 +82,10 @@ fn parse(
     // A forwarded request continues the trace of its Envelope. Ordinary clients cannot choose what
     // is traced.
     let parent = trace::current().or_else(|| client_trace.filter(|_| context.is_privileged()));
+    if context.shard.is_on_control_thread() {
+        // That shard applies no metadata, so nothing else tells it of changed settings.
+        context.shard.tracer.configure(&context.shard.replicas.node.state().settings.broker);
+    }
     let (trace, parent_id) = (context.shard.tracer.begin(parent), parent.map(|it| it.span_id));
     let received_at = context.shard.replicas.node.world.clock.tick();
     let context = Rc::clone(context);
