@@ -24,11 +24,14 @@ pub(crate) struct Link {
     pub(crate) is_in_doubt: bool,
     /// Whether the peer has answered nothing for the stall timeout.
     pub(crate) is_down: bool,
+    /// Until when the process counts as new, once it is probed. Its first answer ends that.
+    pub(crate) new_until: Option<Duration>,
 }
 
 impl Link {
     fn new(epoch: i64) -> Self {
-        Self { epoch, waits: Waits::new(LATE_AFTER), is_in_doubt: false, is_down: false }
+        let waits = Waits::new(LATE_AFTER);
+        Self { epoch, waits, is_in_doubt: false, is_down: false, new_until: None }
     }
 }
 

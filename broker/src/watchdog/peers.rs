@@ -57,13 +57,10 @@ pub(super) async fn probe_all(membership: &Arc<BrokerLifecycle>) {
 }
 
 fn start(membership: &Arc<BrokerLifecycle>, id: BrokerId, epoch: i64) -> TaskGuard {
-    let prober = Prober {
-        membership: Arc::clone(membership),
-        id,
-        epoch,
-        connection: None,
-        new_until: membership.node.world.clock.tick() + NEW_ADDRESS_WAIT,
-    };
+    let new_until = membership.node.world.clock.tick() + NEW_ADDRESS_WAIT;
+    let prober = Prober { membership: Arc::clone(membership), id, epoch, connection: None };
+    // A process that is fenced and unfenced has no new address.
+    prober.link(|it| it.new_until = it.new_until.or(Some(new_until)));
     let supervisor = &membership.node.supervisor;
     let task =
         supervisor.spawn_periodic("peer-probe", INTERVAL, prober, async |it| it.probe().await);
@@ -76,8 +73,6 @@ struct Prober {
     id: BrokerId,
     epoch: i64,
     connection: Option<Connection>,
-    /// Until when the peer counts as new. Its first answer ends that.
-    new_until: Duration,
 }
 
 impl Prober {
@@ -109,7 +104,7 @@ impl Prober {
         if self.is_excused(&node, clock.tick()) {
             self.link(|it| it.waits.cancel());
         }
-        self.new_until = Duration::ZERO;
+        self.link(|it| it.new_until = Some(Duration::ZERO));
         self.link(|it| end_wait(&self.membership, &mut it.waits));
         if self.link(|it| std::mem::take(&mut it.is_down)) {
             tracing::info!(node = self.id.0, "a node of this cluster can be reached again");
@@ -124,7 +119,8 @@ impl Prober {
             let mut partitions = state.image.topics().flat_map(|topic| &topic.partitions);
             partitions.all(|partition| partition.leader != Some(self.id))
         };
-        !self.membership.has_controller_contact(now) || (now < self.new_until && leads_nothing())
+        let is_new = self.link(|it| it.new_until.is_some_and(|until| now < until));
+        !self.membership.has_controller_contact(now) || (is_new && leads_nothing())
     }
 
     async fn send(&mut self, node: &Node, is_thorough: bool) -> Result<(), String> {
