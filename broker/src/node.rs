@@ -93,9 +93,11 @@ impl Node {
     /// Returns what the probes have measured.
     pub(crate) fn health_report(&self) -> HealthReport {
         let now = self.world.clock.tick();
+        let disk = self.health.disk().stall(now);
         HealthReport {
             wall_ms: self.health.clock.machine_wall_ms(),
-            disk: self.health.disk().stall(now),
+            disk,
+            disk_load: self.health.disk_load(now),
             shards: self.health.shard_stall(now),
             peers: self.peers.reachability.stalls(now),
         }

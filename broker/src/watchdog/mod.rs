@@ -22,8 +22,10 @@ use crate::router::Router;
 
 /// The delay between the probes of the disk, of each shard and of the clock.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The file in the data directory that the disk's probe overwrites. Nothing reads it.
+/// The file in the data directory that the disk's probe overwrites. Its content has no meaning.
 const PROBE_FILE: &str = "disk-probe";
+/// Only whole pages leave the page cache.
+const PAGE_BYTES_MAX: u64 = 64 << 10;
 
 /// Starts the probes. Call it once the logs are open, because loading them keeps disk and shards busy.
 pub(crate) fn spawn(
@@ -35,6 +37,9 @@ pub(crate) fn spawn(
     let context = (Arc::clone(membership), Arc::clone(logs));
     supervisor.spawn_periodic("disk-probe", INTERVAL, context, async |(membership, logs)| {
         probe_disk(membership, logs).await;
+    });
+    supervisor.spawn_restarting("disk-load", Arc::clone(logs), async |logs| {
+        sample_transfers(logs).await;
     });
     for index in 0..shards.len() {
         let context = (Arc::clone(membership), shards.clone());
@@ -66,8 +71,8 @@ fn end_wait(membership: &BrokerLifecycle, waits: &mut Waits) {
     if membership.has_controller_contact(now) { waits.end(now) } else { waits.cancel() }
 }
 
-/// Makes the smallest write that needs the device, as a commit does. A single node is spared these
-/// writes, because no other could take over.
+/// Makes the smallest write that needs the device, as a commit does, and reads it back. A single
+/// node is spared that, because no other could take over.
 async fn probe_disk(membership: &BrokerLifecycle, logs: &LogManager) {
     let node = &logs.node;
     if node.state().image.brokers().count() < 2 || node.lifecycle.is_stopping() {
@@ -90,7 +95,26 @@ async fn probe_disk(membership: &BrokerLifecycle, logs: &LogManager) {
 fn write_probe(disk: &dyn Disk, path: &Path, wall_ms: i64) -> io::Result<()> {
     let file = disk.open(path, OpenMode::Create)?;
     file.write_all_at(&[IoSlice::new(&wall_ms.to_be_bytes())], 0)?;
-    file.sync_data()
+    file.sync_data()?;
+    file.drop_cached(0, PAGE_BYTES_MAX);
+    if !file.is_resident(0, 1) {
+        // Only the time counts. Reads of records report their own errors.
+        let _ = file.read_at(&mut [0], 0);
+    }
+    Ok(())
+}
+
+/// Samples how much the data directory's device has transferred. Runs forever.
+async fn sample_transfers(logs: &LogManager) {
+    let (node, world) = (&logs.node, &logs.node.world);
+    let (disk, path) = (Arc::clone(&world.disk), logs.log_dir.path().to_owned());
+    let device = blocking(&*world.tasks, Pool::Read, move || disk.device(&path)).await;
+    loop {
+        if let Some(total_bytes) = device.and_then(|it| world.disk.transferred_bytes(it)) {
+            node.health.record_transfers(world.clock.tick(), total_bytes);
+        }
+        world.clock.sleep(INTERVAL).await;
+    }
 }
 
 /// Logs when the machine's clock begins or ceases to disagree with the cluster's.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use wire::private::health::HealthReport;
+use wire::private::health::{ClusterTime, HealthReport};
 
-use super::clock::agreed_wall_ms;
+use super::clock::cluster_time;
 use super::verdict::{Node, Verdict, judge};
 use crate::BrokerId;
 use crate::metadata::{Degradation, DegradedBroker, Image};
@@ -94,6 +94,8 @@ impl HealthTracker {
         }
         for (id, history) in &mut self.nodes {
             history.apply(verdicts.iter().find(|it| it.id == *id), now);
+            // A node that returns because demotion was turned off has not recovered, so it cannot relapse.
+            history.last_return.take_if(|_| timeout.is_none());
         }
     }
 
@@ -114,14 +116,19 @@ impl HealthTracker {
         stall.is_some_and(|it| it < ANSWER_AGE_MAX)
     }
 
-    /// Returns the wall-clock time on which a majority of the registered nodes agrees.
-    pub fn cluster_wall_ms(&self, image: &Image, now: Duration) -> Option<i64> {
+    /// Returns the time to tell the nodes. `known_ms` is the one that the controller itself was told.
+    pub fn cluster_time(
+        &self,
+        image: &Image,
+        known_ms: Option<i64>,
+        now: Duration,
+    ) -> Option<ClusterTime> {
         let reports = image.brokers().filter_map(|(id, _)| self.nodes.get(&id)?.recent_report(now));
         let clocks_ms = reports.map(|(at, report)| {
             let age_ms = i64::try_from(now.saturating_sub(*at).as_millis()).unwrap_or(0);
             report.wall_ms.saturating_add(age_ms)
         });
-        agreed_wall_ms(clocks_ms.collect(), image.brokers().count())
+        cluster_time(clocks_ms.collect(), image.brokers().count(), known_ms)
     }
 
     fn facts(&self, image: &Image, is_controller_only: bool, now: Duration) -> Vec<Node<'_>> {

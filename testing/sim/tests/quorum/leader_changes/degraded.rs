@@ -278,6 +278,29 @@ fn wrong_clock_deletes_nothing_and_rejects_nothing() {
 }
 
 #[test]
+fn broker_that_starts_with_a_wrong_clock_deletes_nothing_while_another_is_down() {
+    for (seed, restarts_controller) in [(5214, false), (5215, true)] {
+        run_with(seed, &SETTINGS, async |cluster| {
+            let (admin, controller, victim) = start(cluster).await;
+            cluster.kill(victim % 3 + 1);
+            cluster.simulation.sleep(5 * SECOND).await;
+            cluster.kill(victim);
+            cluster.simulation.jump_clock(cluster.host(victim), 8 * 86_400_000);
+            if restarts_controller {
+                cluster.kill(controller);
+                cluster.start(controller);
+            }
+            cluster.start(victim);
+            cluster.simulation.sleep(15 * SECOND).await;
+            admin.elect_leaders(false, None).await.expect("the controller responds");
+            cluster.simulation.sleep(5 * SECOND).await;
+            assert!(load(&admin, victim).await.0 > 0, "seed {seed}: it leads");
+            assert_eq!(offsets(&admin, OffsetSpec::Earliest).await, [0; 3], "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn replicated_partitions_go_on_without_a_controller() {
     let settings = [&DEDICATED[..], &[("offsets.topic.replication.factor", "2")]].concat();
     run_with(5211, &settings, async |cluster| {
