@@ -1,6 +1,6 @@
 //! Checks that the files generated from the resource types are up to date, small and bounded.
 //!
-//! `KLAMM_UPDATE=1 cargo test -p crds` regenerates them.
+//! `KLAMM_UPDATE=1 cargo test -p crds --test generated` regenerates them.
 
 use std::path::PathBuf;
 

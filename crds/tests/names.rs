@@ -96,7 +96,10 @@ fn every_text_field_is_classified() {
     let mut classified: BTreeSet<String> =
         names.map(|it| format!("{} {}", it.kind, it.display_path())).collect();
     classified.extend(OTHER_TEXT.iter().map(ToString::to_string));
-    assert_eq!(fields, classified, "add a field that names something to crds::names::FIELDS");
+    assert_eq!(
+        fields, classified,
+        "add a field that names something to crds::names::FIELDS, and any other to OTHER_TEXT"
+    );
 }
 
 #[test]

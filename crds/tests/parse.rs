@@ -67,9 +67,9 @@ fn unknown_field_suggests_the_closest_match() {
         ],
     );
     check(
-        &topic("  bootstrapServers: here\n"),
+        &topic("  retention:\n    bootstrapServers: here\n"),
         &expect![
-            "orders.yaml:8:3: Topic orders: spec.bootstrapServers: unknown field; hint: valid fields: clusterRef, compression, config, configPolicy, deletionPolicy, deletionProtection, durability, existing, leaderRack, maxMessageBytes, minInSyncReplicas, partitions, paused, protectFromClients, replicas, replicationPath, retention, tiering, topicName, unmanagedConfig, validation"
+            "orders.yaml:9:5: Topic orders: spec.retention.bootstrapServers: unknown field; hint: valid fields: bytes, time"
         ],
     );
     check(

@@ -21,9 +21,33 @@ pub struct Rejection {
 /// `InvalidSpec` if a quantity or duration does not parse, and `InvalidConfig` if `config::topic`
 /// does not know a key or rejects its value.
 pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection> {
-    let mut settings = spec.config.clone();
+    // All fields are listed, so that the compiler asks whether a new one is a setting.
+    let TopicSpec {
+        retention,
+        tiering,
+        min_in_sync_replicas,
+        max_message_bytes,
+        compression,
+        durability,
+        replication_path,
+        leader_rack,
+        protect_from_clients,
+        validation,
+        config,
+        unmanaged_config,
+        cluster_ref: _,
+        topic_name: _,
+        partitions: _,
+        replicas: _,
+        config_policy: _,
+        deletion_policy: _,
+        deletion_protection: _,
+        existing: _,
+        paused: _,
+    } = spec;
+    let mut settings = config.clone();
     let mut set = |key: &str, value: String| settings.insert(key.to_owned(), value);
-    let retention = spec.retention.clone().unwrap_or_default();
+    let retention = retention.clone().unwrap_or_default();
     if let Some(time) = &retention.time {
         let ms = time.millis().map_err(|e| invalid("spec.retention.time", &e))?;
         set("retention.ms", ms.to_string());
@@ -32,7 +56,7 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
         let bytes = bytes.bytes().map_err(|e| invalid("spec.retention.bytes", &e))?;
         set("retention.bytes", bytes.to_string());
     }
-    if let Some(tiering) = &spec.tiering {
+    if let Some(tiering) = tiering {
         set("remote.storage.enable", tiering.enabled.to_string());
         if let Some(time) = &tiering.local_time {
             let ms = time.millis().map_err(|e| invalid("spec.tiering.localTime", &e))?;
@@ -43,33 +67,33 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
             set("local.retention.bytes", bytes.to_string());
         }
     }
-    if let Some(min_isr) = spec.min_in_sync_replicas {
+    if let Some(min_isr) = min_in_sync_replicas {
         set("min.insync.replicas", min_isr.to_string());
     }
-    if let Some(bytes) = &spec.max_message_bytes {
+    if let Some(bytes) = max_message_bytes {
         let bytes = bytes.bytes().map_err(|e| invalid("spec.maxMessageBytes", &e))?;
         set("max.message.bytes", bytes.to_string());
     }
-    if let Some(compression) = spec.compression {
-        set("compression.type", compression_name(compression).to_owned());
+    if let Some(compression) = compression {
+        set("compression.type", compression_name(*compression).to_owned());
     }
-    if let Some(durability) = spec.durability {
+    if let Some(durability) = durability {
         let name = match durability {
             Durability::Replicated => "replicated",
             Durability::Fsync => "fsync",
         };
         set("klamm.durability", name.to_owned());
     }
-    if let Some(path) = spec.replication_path {
+    if let Some(path) = replication_path {
         set("klamm.replication.path", format!("{path:?}").to_lowercase());
     }
-    if let Some(rack) = &spec.leader_rack {
+    if let Some(rack) = leader_rack {
         set("klamm.leader.rack", rack.clone());
     }
-    if let Some(is_protected) = spec.protect_from_clients {
+    if let Some(is_protected) = protect_from_clients {
         set("klamm.deletion.protection", is_protected.to_string());
     }
-    if let Some(it) = &spec.validation {
+    if let Some(it) = validation {
         set("klamm.schema.validation.mode", format!("{:?}", it.mode).to_lowercase());
         for (part, level, subject) in
             [("key", it.key, &it.key_subject), ("value", it.value, &it.value_subject)]
@@ -80,7 +104,7 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
             }
         }
     }
-    settings.retain(|key, _| !spec.unmanaged_config.contains(key));
+    settings.retain(|key, _| !unmanaged_config.contains(key));
     if let Err(error) = config::validate_topic_config(&settings) {
         return Err(Rejection { reason: TopicReason::InvalidConfig, message: error.to_string() });
     }

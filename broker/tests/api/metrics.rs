@@ -107,7 +107,8 @@ fn every_defined_metric_is_reported() {
                     "process_start_time_seconds" => false,
                     _ => ["Bucket", "Schemas", "Mirrors"].contains(&chapter.title) || !is_supported,
                 };
-                assert_eq!(page.contains(&type_line), !is_missing, "{}", metric.name);
+                let hint = "cause the metric in this test, or list it in is_missing";
+                assert_eq!(page.contains(&type_line), !is_missing, "{}; hint: {hint}", metric.name);
             }
         }
 

@@ -3,6 +3,33 @@
 use super::{Predicate, Rule};
 use crate::TopicSpec;
 
+/// The rule that a field and its topic setting are not both set. It takes the field in Rust, the
+/// parts of its name in YAML, and the setting.
+macro_rules! set_twice {
+    ($field:ident, $name:literal, $key:literal) => {
+        set_twice!(@ |spec| spec.$field.is_some(), $name, "", $key)
+    };
+    ($parent:ident.$field:ident, $parent_name:literal, $name:literal, $key:literal) => {
+        set_twice!(
+            @ |spec| spec.$parent.as_ref().is_some_and(|it| it.$field.is_some()),
+            concat!($parent_name, ".", $name),
+            concat!("!has(self.", $parent_name, ") || "),
+            $key
+        )
+    };
+    (@ |$spec:ident| $is_set:expr, $path:expr, $has_no_parent:expr, $key:literal) => {
+        Rule {
+            field: concat!(".", $path),
+            cel: concat!(
+                $has_no_parent, "!has(self.", $path, ") || ",
+                "!has(self.config) || !('", $key, "' in self.config)"
+            ),
+            message: concat!("is set twice: also as config[\"", $key, "\"]"),
+            predicate: Predicate::Always(|$spec| !($is_set && $spec.config.contains_key($key))),
+        }
+    };
+}
+
 pub(super) const RULES: &[Rule<TopicSpec>] = &[
     Rule {
         field: ".clusterRef",
@@ -52,26 +79,8 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
             (None, _) | (_, None) => true,
         }),
     },
-    Rule {
-        field: ".retention.time",
-        cel: "!has(self.retention) || !has(self.retention.time) || !has(self.config) || \
-              !('retention.ms' in self.config)",
-        message: "is set twice: also as config[\"retention.ms\"]",
-        predicate: Predicate::Always(|new| {
-            let has_field = new.retention.as_ref().is_some_and(|it| it.time.is_some());
-            !(has_field && new.config.contains_key("retention.ms"))
-        }),
-    },
-    Rule {
-        field: ".retention.bytes",
-        cel: "!has(self.retention) || !has(self.retention.bytes) || !has(self.config) || \
-              !('retention.bytes' in self.config)",
-        message: "is set twice: also as config[\"retention.bytes\"]",
-        predicate: Predicate::Always(|new| {
-            let has_field = new.retention.as_ref().is_some_and(|it| it.bytes.is_some());
-            !(has_field && new.config.contains_key("retention.bytes"))
-        }),
-    },
+    set_twice!(retention.time, "retention", "time", "retention.ms"),
+    set_twice!(retention.bytes, "retention", "bytes", "retention.bytes"),
     Rule {
         field: ".tiering.enabled",
         cel: "!has(self.tiering) || !has(self.config) || \
@@ -82,85 +91,15 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
             !(has_field && new.config.contains_key("remote.storage.enable"))
         }),
     },
-    Rule {
-        field: ".tiering.localTime",
-        cel: "!has(self.tiering) || !has(self.tiering.localTime) || !has(self.config) || \
-              !('local.retention.ms' in self.config)",
-        message: "is set twice: also as config[\"local.retention.ms\"]",
-        predicate: Predicate::Always(|new| {
-            let has_field = new.tiering.as_ref().is_some_and(|it| it.local_time.is_some());
-            !(has_field && new.config.contains_key("local.retention.ms"))
-        }),
-    },
-    Rule {
-        field: ".tiering.localBytes",
-        cel: "!has(self.tiering) || !has(self.tiering.localBytes) || !has(self.config) || \
-              !('local.retention.bytes' in self.config)",
-        message: "is set twice: also as config[\"local.retention.bytes\"]",
-        predicate: Predicate::Always(|new| {
-            let has_field = new.tiering.as_ref().is_some_and(|it| it.local_bytes.is_some());
-            !(has_field && new.config.contains_key("local.retention.bytes"))
-        }),
-    },
-    Rule {
-        field: ".minInSyncReplicas",
-        cel: "!has(self.minInSyncReplicas) || !has(self.config) || \
-              !('min.insync.replicas' in self.config)",
-        message: "is set twice: also as config[\"min.insync.replicas\"]",
-        predicate: Predicate::Always(|new| {
-            !(new.min_in_sync_replicas.is_some() && new.config.contains_key("min.insync.replicas"))
-        }),
-    },
-    Rule {
-        field: ".maxMessageBytes",
-        cel: "!has(self.maxMessageBytes) || !has(self.config) || \
-              !('max.message.bytes' in self.config)",
-        message: "is set twice: also as config[\"max.message.bytes\"]",
-        predicate: Predicate::Always(|new| {
-            !(new.max_message_bytes.is_some() && new.config.contains_key("max.message.bytes"))
-        }),
-    },
-    Rule {
-        field: ".compression",
-        cel: "!has(self.compression) || !has(self.config) || !('compression.type' in self.config)",
-        message: "is set twice: also as config[\"compression.type\"]",
-        predicate: Predicate::Always(|new| {
-            !(new.compression.is_some() && new.config.contains_key("compression.type"))
-        }),
-    },
-    Rule {
-        field: ".durability",
-        cel: "!has(self.durability) || !has(self.config) || !('klamm.durability' in self.config)",
-        message: "is set twice: also as config[\"klamm.durability\"]",
-        predicate: Predicate::Always(|new| {
-            !(new.durability.is_some() && new.config.contains_key("klamm.durability"))
-        }),
-    },
-    Rule {
-        field: ".replicationPath",
-        cel: "!has(self.replicationPath) || !has(self.config) || !('klamm.replication.path' in self.config)",
-        message: "is set twice: also as config[\"klamm.replication.path\"]",
-        predicate: Predicate::Always(|new| {
-            !(new.replication_path.is_some() && new.config.contains_key("klamm.replication.path"))
-        }),
-    },
-    Rule {
-        field: ".leaderRack",
-        cel: "!has(self.leaderRack) || !has(self.config) || !('klamm.leader.rack' in self.config)",
-        message: "is set twice: also as config[\"klamm.leader.rack\"]",
-        predicate: Predicate::Always(|new| {
-            !(new.leader_rack.is_some() && new.config.contains_key("klamm.leader.rack"))
-        }),
-    },
-    Rule {
-        field: ".protectFromClients",
-        cel: "!has(self.protectFromClients) || !has(self.config) || !('klamm.deletion.protection' in self.config)",
-        message: "is set twice: also as config[\"klamm.deletion.protection\"]",
-        predicate: Predicate::Always(|new| {
-            !(new.protect_from_clients.is_some()
-                && new.config.contains_key("klamm.deletion.protection"))
-        }),
-    },
+    set_twice!(tiering.local_time, "tiering", "localTime", "local.retention.ms"),
+    set_twice!(tiering.local_bytes, "tiering", "localBytes", "local.retention.bytes"),
+    set_twice!(min_in_sync_replicas, "minInSyncReplicas", "min.insync.replicas"),
+    set_twice!(max_message_bytes, "maxMessageBytes", "max.message.bytes"),
+    set_twice!(compression, "compression", "compression.type"),
+    set_twice!(durability, "durability", "klamm.durability"),
+    set_twice!(replication_path, "replicationPath", "klamm.replication.path"),
+    set_twice!(leader_rack, "leaderRack", "klamm.leader.rack"),
+    set_twice!(protect_from_clients, "protectFromClients", "klamm.deletion.protection"),
     Rule {
         field: ".unmanagedConfig",
         cel: "!has(self.unmanagedConfig) || !has(self.config) || \

@@ -8,6 +8,7 @@
 //! | `plan.rs` | Computes the steps and rejections; pure |
 //! | `apply.rs` | Executes the steps in order |
 //! | `status.rs` | Computes the status; pure |
+//! | `../topic_settings.rs` | Maps the spec's fields to topic settings; pure |
 
 use std::collections::BTreeMap;
 

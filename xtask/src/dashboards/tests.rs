@@ -83,7 +83,10 @@ fn all_referenced_metrics_exist() {
     for text in generated.iter().map(Dashboard::render).chain(paths.iter().map(read)) {
         for series in identifiers(&text, "klamm_").filter(|it| *it != "klamm_io_cluster") {
             let is_known = known.contains(series) || known.contains(metric_name(series));
-            assert!(is_known, "unknown metric {series}");
+            assert!(
+                is_known,
+                "{series} is not in docs/reference/metrics.md; hint: regenerate that first"
+            );
         }
     }
 }

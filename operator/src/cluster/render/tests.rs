@@ -47,7 +47,7 @@ fn config_hash(cluster: &Cluster, inputs: &RenderInputs) -> String {
     annotations[SETTINGS_ANNOTATION].as_str().expect("the hash is set").to_owned()
 }
 
-/// A snapshot of all objects of a minimal Cluster. `KLAMM_UPDATE=1` regenerates it.
+/// A snapshot of all objects of a minimal Cluster. `UPDATE_EXPECT=1` regenerates it.
 #[test]
 fn minimal_cluster_matches_the_snapshot() {
     let objects = render_json(&three_brokers(), &default_inputs());

@@ -123,7 +123,12 @@ fn requests_are_those_of_the_last_release() {
                 write!(text, "{kind}: {name} {}\n{lines}", short_digest(&all)).unwrap();
             }
         }
-        expect_test::expect_file!["released.txt"].assert_eq(&text);
+        // Not `expect_file!`, which `UPDATE_EXPECT` would rewrite.
+        let released = include_str!("released.txt");
+        for (number, (line, expected)) in (1..).zip(text.lines().zip(released.lines())) {
+            assert_eq!(line, expected, "line {number} of released.txt");
+        }
+        assert_eq!(text.lines().count(), released.lines().count());
     });
 }
 

@@ -151,7 +151,7 @@ impl Image {
         self.topics.get(self.topic_names_by_id.get(&id)?)
     }
 
-    /// Returns all topics in name order, including the deleted ones.
+    /// Returns all topics in name order, including the deleted ones that [`Self::visible_topics`] omits.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
@@ -175,7 +175,7 @@ impl Image {
         self.topics.len() - self.deleted_topics.len()
     }
 
-    /// Returns the number of partitions in the cluster.
+    /// Returns the number of partitions, including those of deleted topics.
     pub fn partition_count(&self) -> usize {
         self.partitions
     }
