@@ -2,6 +2,7 @@
 //!
 //! | File | Purpose |
 //! | --- | --- |
+//! | `context`, `value` | what all clients share; the values of their records |
 //! | `produce` | produces unique records, with and without idempotence |
 //! | `read` | follows each topic from its start, and reads everything at the end |
 //! | `group` | members that join, consume, commit, and leave or die; offset fetches |
@@ -26,9 +27,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use client::admin::NewTopic;
-use client::{Admin, Cluster, ClusterOptions, Error, TopicPartition};
+use client::{Admin, TopicPartition};
 use tokio::sync::Notify;
 use wire::ErrorCode;
 use world::World;
@@ -37,10 +36,11 @@ use world::simulated::{HostId, SeededRng, Simulation};
 
 use crate::checks::{self, Check};
 use crate::faults::{Fault, FaultCounts};
-use crate::history::{CommitId, Event, Partition, RecordId};
+use crate::history::{Event, Partition};
 use crate::runner::{SharedHistory, System};
 
 mod bucket;
+mod context;
 mod group;
 mod lasting;
 mod maintenance;
@@ -54,6 +54,10 @@ mod recovery;
 mod replicas;
 mod transactions;
 mod undeletes;
+mod value;
+
+use context::ClientContext;
+use value::{encode_value, parse_value};
 
 pub use bucket::{is_used as has_bucket, is_used_for_replication as replicates_via_bucket};
 
@@ -560,121 +564,6 @@ async fn create_topics(world: World, ctx: Rc<ClientContext>) {
     }
 }
 
-/// The state shared by all clients of a run.
-struct ClientContext {
-    /// The prefix of the brokers' host names.
-    prefix: &'static str,
-    seed: u64,
-    brokers: usize,
-    has_bucket: bool,
-    /// The topics' settings if there is a bucket.
-    tiering: &'static [(&'static str, &'static str)],
-    history: SharedHistory,
-    producers: Cell<u32>,
-    commits: Cell<u64>,
-    /// Whether a topic may be deleted at present, so that its offsets are not shown.
-    may_hide_offsets: Cell<bool>,
-    /// Whether the clients that have no process to kill have to stop.
-    has_ended: Cell<bool>,
-}
-
-impl ClientContext {
-    fn new(brokers: usize, seed: u64, history: SharedHistory) -> Self {
-        let (has_bucket, producers, commits) = (bucket::is_used(seed), Cell::new(0), Cell::new(0));
-        let tiering = &bucket::TOPIC_SETTINGS;
-        Self {
-            prefix: BROKER_PREFIX,
-            seed,
-            brokers,
-            has_bucket,
-            tiering,
-            history,
-            producers,
-            commits,
-            may_hide_offsets: Cell::new(false),
-            has_ended: Cell::new(false),
-        }
-    }
-
-    fn record(&self, event: Event) {
-        self.history.borrow_mut().record(event);
-    }
-
-    fn next_producer(&self) -> u32 {
-        self.producers.replace(self.producers.get() + 1)
-    }
-
-    fn next_commit(&self) -> CommitId {
-        CommitId(self.commits.replace(self.commits.get() + 1))
-    }
-
-    /// Creates a client. With a zero `retry_for`, each request is sent once, so that the history
-    /// records the outcome of every attempt.
-    fn cluster(&self, world: &World, retry_for: Duration) -> Cluster {
-        // Vary the first bootstrap server between clients.
-        let brokers = self.brokers as u64;
-        let first = draw(world, "bootstrap", brokers);
-        let addresses = (0..brokers)
-            .map(|offset| format!("{}{}:{PORT}", self.prefix, (first + offset) % brokers));
-        let options = ClusterOptions {
-            bootstrap: addresses.collect(),
-            request_timeout: REQUEST_TIMEOUT,
-            retry_for,
-            ..ClusterOptions::default()
-        };
-        Cluster::new(world.clone(), options)
-    }
-
-    /// Returns a topic with the standard settings, and three replicas if there are several brokers.
-    fn topic(&self, name: &str, partitions: i32) -> NewTopic {
-        let durability = if name == VIEWS { "replicated" } else { "fsync" };
-        let (replicas, in_sync) = if self.brokers == 1 { (1, "1") } else { (3, "2") };
-        let configs = [("klamm.durability", durability), ("min.insync.replicas", in_sync)];
-        let bucket_settings = self.tiering.iter().copied().filter(|_| self.has_bucket);
-        let configs = configs.into_iter().chain(bucket_settings);
-        let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        NewTopic {
-            name: name.to_owned(),
-            partitions: Some(partitions),
-            replicas: Some(replicas),
-            configs: configs.collect(),
-        }
-    }
-
-    /// Returns the offset and id of a consumed record. An invalid value is recorded as corruption.
-    fn decode_record(&self, record: &client::ConsumedRecord) -> Option<(i64, RecordId)> {
-        let parsed = record.value.clone().ok_or("no value".to_owned()).and_then(parse_value);
-        match parsed {
-            Ok(id) => Some((record.offset, id)),
-            Err(reason) => {
-                let partition = partition(&record.topic, record.partition);
-                let reason = format!("offset {}: {reason}", record.offset);
-                self.record(Event::CorruptRead { partition, reason });
-                None
-            }
-        }
-    }
-
-    /// Records that a consumer received `records`.
-    fn record_reads(&self, records: &[client::ConsumedRecord]) {
-        for record in records {
-            if let Some((offset, id)) = self.decode_record(record) {
-                let partition = partition(&record.topic, record.partition);
-                self.record(Event::Read { partition, offset, record: id });
-            }
-        }
-    }
-
-    /// Records `error` if it reports a corrupt batch, and returns whether it does.
-    fn record_corruption(&self, error: &Error) -> bool {
-        let Error::CorruptBatch { partition, offset, reason } = error else { return false };
-        let (topic, index) = partition.rsplit_once('-').expect("a partition has a number");
-        let partition = self::partition(topic, index.parse().expect("a partition has a number"));
-        self.record(Event::CorruptRead { partition, reason: format!("offset {offset}: {reason}") });
-        true
-    }
-}
-
 fn partition(topic: &str, index: i32) -> Partition {
     Partition { topic: topic.to_owned(), index }
 }
@@ -695,47 +584,4 @@ fn draw(world: &World, stream: &'static str, bound: u64) -> u64 {
 
 fn draw_millis(world: &World, stream: &'static str, bound: u64) -> Duration {
     Duration::from_millis(draw(world, stream, bound))
-}
-
-fn padding(id: RecordId) -> usize {
-    usize::try_from(id.sequence * 37 % 200).expect("the length is below 200")
-}
-
-fn filler(id: RecordId) -> u8 {
-    id.sequence.to_le_bytes()[0] ^ 0x5a
-}
-
-/// Encodes a record's value: its id, followed by padding derived from it.
-fn encode_value(id: RecordId) -> Bytes {
-    let mut bytes = BytesMut::new();
-    bytes.put_u32(id.producer);
-    bytes.put_u32(id.sequence);
-    bytes.put_bytes(filler(id), padding(id));
-    bytes.freeze()
-}
-
-fn parse_value(mut value: Bytes) -> Result<RecordId, String> {
-    if value.len() < 8 {
-        return Err(format!("a value of {} bytes", value.len()));
-    }
-    let id = RecordId { producer: value.get_u32(), sequence: value.get_u32() };
-    if value.len() != padding(id) || value.iter().any(|byte| *byte != filler(id)) {
-        return Err(format!("not the value of {id}"));
-    }
-    Ok(id)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn value_encodes_its_id_and_detects_corruption() {
-        let id = RecordId { producer: 7, sequence: 300 };
-        assert_eq!(parse_value(encode_value(id)), Ok(id));
-        let mut bad = encode_value(id).to_vec();
-        bad[9] ^= 1;
-        assert!(parse_value(bad.into()).is_err());
-        assert!(parse_value(Bytes::from_static(&[0; 7])).is_err());
-    }
 }
