@@ -39,6 +39,23 @@ impl Node {
         Now { wall_ms: self.world.clock.wall_ms(), tick: self.world.clock.tick() }
     }
 
+    /// Whether anything may be deleted for its age. A process that has not been told the cluster's
+    /// time yet cannot know that its clock is right.
+    pub(crate) fn may_expire(&self) -> bool {
+        self.health.clock.cluster_wall_ms().is_some() || !self.state().image.compares_clocks()
+    }
+
+    /// Whether the log cleaner runs. It removes tombstones for their age.
+    pub(crate) fn may_compact(&self) -> bool {
+        self.state().settings.broker.cleaner_enable && self.may_expire()
+    }
+
+    /// Like [`Self::now`], for retention. Unless [`Self::may_expire`], nothing is old at this time.
+    pub(crate) fn retention_time(&self) -> Now {
+        let now = self.now();
+        if self.may_expire() { now } else { Now { wall_ms: 0, ..now } }
+    }
+
     /// Returns the latest metadata state.
     pub(crate) fn state(&self) -> Arc<State> {
         Arc::clone(&self.states.borrow())
@@ -93,11 +110,9 @@ impl Node {
     /// Returns what the probes have measured.
     pub(crate) fn health_report(&self) -> HealthReport {
         let now = self.world.clock.tick();
-        let disk = self.health.disk().stall(now);
         HealthReport {
             wall_ms: self.health.clock.machine_wall_ms(),
-            disk,
-            disk_load: self.health.disk_load(now),
+            disk: self.health.disk().stall(now),
             shards: self.health.shard_stall(now),
             peers: self.peers.reachability.stalls(now),
         }

@@ -24,6 +24,7 @@ pub(super) async fn purge_expired(active: &ActiveController) {
     let node = &active.node;
     let now_ms = node.now().wall_ms;
     if !node.leadership().is_active
+        || !node.may_expire()
         || node
             .state()
             .controller()

@@ -10,7 +10,7 @@ use engine::BrokerId;
 use engine::health::HealthTracker;
 use engine::metadata::DegradedBroker;
 use tokio::sync::Notify;
-use wire::private::health::{ClusterTime, DegradedReason, HealthReport};
+use wire::private::health::{DegradedReason, HealthReport};
 use world::sync::lock;
 
 use super::ActiveController;
@@ -56,11 +56,11 @@ pub(super) fn on_report(active: &ActiveController, id: BrokerId, epoch: i64, rep
     }
 }
 
-/// Returns the time to tell the nodes.
-pub(super) fn cluster_time(active: &ActiveController) -> Option<ClusterTime> {
-    let node = &active.node;
-    let known_ms = node.health.clock.cluster_wall_ms();
-    state(active)?.tracker.cluster_time(&node.state().image, known_ms, node.world.clock.tick())
+/// Returns the time on which a majority of the nodes agrees, or last agreed as far as this one knows.
+pub(super) fn cluster_wall_ms(active: &ActiveController) -> Option<i64> {
+    let (node, metadata) = (&active.node, active.node.state());
+    let agreed = state(active)?.tracker.cluster_wall_ms(&metadata.image, node.world.clock.tick());
+    agreed.or(node.health.clock.cluster_wall_ms()).filter(|_| metadata.image.brokers().count() > 1)
 }
 
 /// Whether node `from` has just reported that `to` answers its probes.

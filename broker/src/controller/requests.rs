@@ -191,8 +191,8 @@ fn heartbeat_fields(active: &ActiveController, id: BrokerId, epoch: i64) -> Tagg
 }
 
 fn add_cluster_time(active: &ActiveController, fields: &mut TaggedFields) {
-    if let Some(time) = health::cluster_time(active) {
-        time.add_to(fields);
+    if let Some(wall_ms) = health::cluster_wall_ms(active) {
+        fields.add(Tag::ClusterTime, Bytes::copy_from_slice(&wall_ms.to_be_bytes()));
     }
 }
 

@@ -13,10 +13,10 @@ use engine::metadata::SupportedFeature;
 use error_report::ErrorReport;
 use tokio::sync::Notify;
 use wire::broker_registration::request as registration;
-use wire::private::health::{ClusterTime, DegradedReason, Demotion};
+use wire::private::health::{DegradedReason, Demotion};
 use wire::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ErrorCode, Str,
-    TaggedFields, Uuid,
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ErrorCode, Reader,
+    Str, Tag, TaggedFields, Uuid,
 };
 use world::tasks::blocking;
 use world::{Pool, watch};
@@ -169,9 +169,9 @@ impl BrokerLifecycle {
     fn on_cluster_time(&self, fields: &TaggedFields, sent_at: Duration) {
         let clock = &self.node.health.clock;
         let is_prompt = self.node.world.clock.tick() < sent_at + REQUEST_TIMEOUT;
-        match ClusterTime::of(fields) {
-            Some(time) if is_prompt => clock.set_cluster_time(time),
-            _ if self.node.state().image.brokers().count() == 1 => clock.forget_cluster_time(),
+        match fields.read(Tag::ClusterTime, Reader::i64) {
+            Ok(Some(wall_ms)) if is_prompt => clock.set_cluster_time(Some(wall_ms)),
+            _ if self.node.state().image.brokers().count() == 1 => clock.set_cluster_time(None),
             _ => {}
         }
     }

@@ -33,6 +33,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(super) trait CoordinatorLog<S> {
     fn clock(&self) -> &dyn Clock;
     fn metadata(&self) -> Arc<State>;
+    /// Whether state may be removed for its age.
+    fn may_expire(&self) -> bool;
     /// Whether the log would accept a batch now.
     fn check_writable(&self) -> Result<(), Unavailable>;
     /// Appends a batch. The result arrives when the batch is committed.
@@ -63,6 +65,10 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
 
     fn metadata(&self) -> Arc<State> {
         self.replicas.node.state()
+    }
+
+    fn may_expire(&self) -> bool {
+        self.replicas.node.may_expire()
     }
 
     fn check_writable(&self) -> Result<(), Unavailable> {

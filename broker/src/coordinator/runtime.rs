@@ -573,7 +573,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 let effects = active.state.on_tick(now);
                 self.execute(active, effects);
             }
-            if expire_at <= now.tick {
+            if expire_at <= now.tick && !self.log.may_expire() {
+                expire_at = now.after(expiry_interval());
+            } else if expire_at <= now.tick {
                 let (effects, more) = active.state.remove_expired(now);
                 self.execute(active, effects);
                 expire_at = if more { now.tick } else { now.after(expiry_interval()) };

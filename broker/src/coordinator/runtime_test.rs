@@ -161,6 +161,10 @@ impl CoordinatorLog<Counter> for Rc<MemoryLog> {
         Arc::clone(&self.metadata)
     }
 
+    fn may_expire(&self) -> bool {
+        true
+    }
+
     fn check_writable(&self) -> CoordinatorResult<()> {
         self.is_writable.get().then_some(()).ok_or(Unavailable::TooFewReplicas)
     }

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use engine::health::trusted_wall_ms;
-use wire::private::health::ClusterTime;
 use world::Clock;
 use world::clock::LocalFuture;
 
@@ -26,18 +25,10 @@ impl ClusterClock {
         Self { machine, origin_ms: AtomicI64::new(UNKNOWN) }
     }
 
-    /// Takes the time that the controller has just sent.
-    pub(crate) fn set_cluster_time(&self, time: ClusterTime) {
-        let wall_ms = match time {
-            ClusterTime::Fallback(_) if self.cluster_wall_ms().is_some() => return,
-            ClusterTime::Agreed(wall_ms) | ClusterTime::Fallback(wall_ms) => wall_ms,
-        };
-        self.origin_ms.store(wall_ms.saturating_sub(self.tick_ms()), Ordering::Relaxed);
-    }
-
-    /// Lets the machine's clock count again.
-    pub(crate) fn forget_cluster_time(&self) {
-        self.origin_ms.store(UNKNOWN, Ordering::Relaxed);
+    /// Sets the cluster's current time. With `None`, the machine's clock counts.
+    pub(crate) fn set_cluster_time(&self, wall_ms: Option<i64>) {
+        let origin_ms = wall_ms.map_or(UNKNOWN, |it| it.saturating_sub(self.tick_ms()));
+        self.origin_ms.store(origin_ms, Ordering::Relaxed);
     }
 
     /// Returns the uncorrected time.
@@ -50,7 +41,7 @@ impl ClusterClock {
         Some(self.machine_wall_ms().saturating_sub(self.cluster_wall_ms()?))
     }
 
-    /// Returns the cluster's time, if this process has been told one.
+    /// Returns the cluster's time, if this process has been told it.
     pub(crate) fn cluster_wall_ms(&self) -> Option<i64> {
         let origin_ms = self.origin_ms.load(Ordering::Relaxed);
         (origin_ms != UNKNOWN).then(|| origin_ms.saturating_add(self.tick_ms()))

@@ -7,8 +7,8 @@ mod cluster_clock;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use engine::health::{Transfers, Waits};
-use wire::private::health::{DiskLoad, Stall};
+use engine::health::Waits;
+use wire::private::health::Stall;
 use world::sync::lock;
 
 pub(crate) use self::cluster_clock::ClusterClock;
@@ -20,28 +20,17 @@ const LATE_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Health {
     pub(crate) clock: Arc<ClusterClock>,
     disk: Mutex<Waits>,
-    transfers: Mutex<Transfers>,
     shards: Vec<Mutex<Waits>>,
 }
 
 impl Health {
     pub(crate) fn new(clock: Arc<ClusterClock>, shards: usize) -> Self {
         let waits = || Mutex::new(Waits::new(LATE_AFTER));
-        let shards = (0..shards).map(|_| waits()).collect();
-        Self { clock, disk: waits(), transfers: Mutex::default(), shards }
+        Self { clock, disk: waits(), shards: (0..shards).map(|_| waits()).collect() }
     }
 
     pub(crate) fn disk(&self) -> MutexGuard<'_, Waits> {
         lock(&self.disk)
-    }
-
-    pub(crate) fn record_transfers(&self, now: Duration, total_bytes: u64) {
-        lock(&self.transfers).record(now, total_bytes);
-    }
-
-    pub(crate) fn disk_load(&self, now: Duration) -> DiskLoad {
-        let late_at = self.disk().late_at(now);
-        lock(&self.transfers).load(late_at, now)
     }
 
     pub(crate) fn shard(&self, index: usize) -> MutexGuard<'_, Waits> {

@@ -116,7 +116,7 @@ pub(crate) async fn delete_expired(logs: &LogManager) {
     if !logs.log_dir.has_strays() {
         return;
     }
-    let (log_dir, now_ms) = (logs.log_dir.clone(), logs.node.now().wall_ms);
+    let (log_dir, now_ms) = (logs.log_dir.clone(), logs.node.retention_time().wall_ms);
     let deleted = logs.node.state().image.purged_topics().collect();
     let work = move || log_dir.remove_strays(now_ms, STRAY_RETENTION_MS, &deleted);
     let strays = blocking(&*logs.node.world.tasks, Pool::Files, work).await;

@@ -132,7 +132,7 @@ impl ReplicaManager {
             self.announce_change(partition);
             if pointer_changed {
                 // Segments that were just uploaded may now be deleted locally.
-                self.apply_retention(partition, self.now());
+                self.apply_retention(partition);
             }
         }
     }

@@ -16,7 +16,7 @@ impl ReplicaManager {
             let delay = self.node.state().settings.broker.cleaner_backoff_ms;
             let delay = Duration::from_millis(delay.unsigned_abs().max(1));
             self.node.world.clock.sleep(delay).await;
-            if !self.node.state().settings.broker.cleaner_enable {
+            if !self.node.may_compact() {
                 continue;
             }
             for partition in self.open_partitions() {

@@ -401,7 +401,7 @@ impl ReplicaManager {
             }
             for partition in self.open_partitions() {
                 if is_retention_due {
-                    self.check_retention(&partition, now).await;
+                    self.check_retention(&partition).await;
                 }
                 partition.borrow_mut().close_files_if_idle(now, FILE_IDLE_TIMEOUT);
             }
@@ -410,16 +410,16 @@ impl ReplicaManager {
     }
 
     /// Applies retention, after a roll if the active segment has expired too.
-    pub(crate) async fn check_retention(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
-        if partition.borrow().log().all_segments_expired(now) {
+    pub(crate) async fn check_retention(self: &Rc<Self>, partition: &PartitionRef) {
+        if partition.borrow().log().all_segments_expired(self.node.retention_time()) {
             self.roll(partition).await;
         }
-        self.apply_retention(partition, now);
+        self.apply_retention(partition);
     }
 
     /// Expires producers and deletes the local segments that retention allows.
-    fn apply_retention(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
-        let removal = partition.borrow_mut().apply_retention(now);
+    fn apply_retention(self: &Rc<Self>, partition: &PartitionRef) {
+        let removal = partition.borrow_mut().apply_retention(self.node.retention_time());
         // If all segments expired, the producer snapshot still has to be flushed.
         if removal.is_some() || partition.borrow().log().producer_state().has_pending_snapshots() {
             self.queue_for_flush(partition);

@@ -197,7 +197,7 @@ impl RemoteLogManager {
     fn is_compaction_enabled(&self, partition: &Partition) -> bool {
         partition.settings().log.compact
             && !partition.settings().is_deleted
-            && self.replicas.node.state().settings.broker.cleaner_enable
+            && self.replicas.node.may_compact()
     }
 
     /// Runs cycles while tasks are due. Other partitions can take the permit in between.
@@ -290,7 +290,10 @@ impl RemoteLogManager {
         if is_expiry_due && let Err(error) = draft.delete_obsolete().await {
             tracing::debug!(%error, "cannot delete obsolete objects from the bucket; will retry");
         }
-        if is_expiry_due && let Err(error) = draft.expire().await {
+        if is_expiry_due
+            && replicas.node.may_expire()
+            && let Err(error) = draft.expire().await
+        {
             tiers.report_missing(&RemoteReadError::Bucket(error));
         }
         let mut compaction_error = None;
@@ -412,7 +415,7 @@ impl RemoteLogManager {
         let (replicas, id, config) = (&self.replicas, draft.log_state.id, &draft.log_state.config);
         let now = replicas.node.now().tick;
         let may_rewrite = match config.compact {
-            true => replicas.node.state().settings.broker.cleaner_enable,
+            true => replicas.node.may_compact(),
             false => config.tiering.is_some_and(|tiering| tiering.copy_enabled),
         };
         let is_compacted = config.compact;

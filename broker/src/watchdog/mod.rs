@@ -22,6 +22,8 @@ use crate::router::Router;
 
 /// The delay between the probes of the disk, of each shard and of the clock.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// How often a node warns that it does not know the cluster's time.
+const UNKNOWN_TIME_WARNING: Duration = Duration::from_secs(300);
 /// The file in the data directory that the disk's probe overwrites. Its content has no meaning.
 const PROBE_FILE: &str = "disk-probe";
 /// Only whole pages leave the page cache.
@@ -38,9 +40,6 @@ pub(crate) fn spawn(
     supervisor.spawn_periodic("disk-probe", INTERVAL, context, async |(membership, logs)| {
         probe_disk(membership, logs).await;
     });
-    supervisor.spawn_restarting("disk-load", Arc::clone(logs), async |logs| {
-        sample_transfers(logs).await;
-    });
     for index in 0..shards.len() {
         let context = (Arc::clone(membership), shards.clone());
         supervisor.spawn_periodic(
@@ -55,10 +54,16 @@ pub(crate) fn spawn(
             },
         );
     }
-    let context = (Arc::clone(&logs.node), false);
-    supervisor.spawn_periodic("clock-check", INTERVAL, context, async |(node, is_wrong)| {
-        check_clock(node, is_wrong);
-    });
+    let context = (Arc::clone(&logs.node), false, Duration::ZERO);
+    supervisor.spawn_periodic(
+        "clock-check",
+        INTERVAL,
+        context,
+        async |(node, is_wrong, waited)| {
+            check_clock(node, is_wrong);
+            check_time_is_known(node, waited);
+        },
+    );
     supervisor.spawn_restarting("peer-probes", Arc::clone(membership), async |membership| {
         peers::probe_all(membership).await;
     });
@@ -104,19 +109,6 @@ fn write_probe(disk: &dyn Disk, path: &Path, wall_ms: i64) -> io::Result<()> {
     Ok(())
 }
 
-/// Samples how much the data directory's device has transferred. Runs forever.
-async fn sample_transfers(logs: &LogManager) {
-    let (node, world) = (&logs.node, &logs.node.world);
-    let (disk, path) = (Arc::clone(&world.disk), logs.log_dir.path().to_owned());
-    let device = blocking(&*world.tasks, Pool::Read, move || disk.device(&path)).await;
-    loop {
-        if let Some(total_bytes) = device.and_then(|it| world.disk.transferred_bytes(it)) {
-            node.health.record_transfers(world.clock.tick(), total_bytes);
-        }
-        world.clock.sleep(INTERVAL).await;
-    }
-}
-
 /// Logs when the machine's clock begins or ceases to disagree with the cluster's.
 fn check_clock(node: &Node, was_wrong: &mut bool) {
     let offset_ms = node.health.clock.offset_ms().unwrap_or(0);
@@ -129,5 +121,17 @@ fn check_clock(node: &Node, was_wrong: &mut bool) {
         ),
         (true, false) => tracing::info!("this machine's clock agrees with the other nodes' again"),
         (false, false) | (true, true) => {}
+    }
+}
+
+/// Warns while nothing expires. `waited` is the time since that began, or since the last warning.
+fn check_time_is_known(node: &Node, waited: &mut Duration) {
+    *waited = if node.may_expire() { Duration::ZERO } else { *waited + INTERVAL };
+    if *waited >= UNKNOWN_TIME_WARNING {
+        *waited = Duration::ZERO;
+        tracing::warn!(
+            "nothing expires by age until more than half of the nodes agree on the time; hint: \
+             start or unregister the nodes that are down, and synchronize the clocks with NTP"
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use wire::acl::Operation;
-use wire::private::health::{DegradedReason, Demotion, DiskLoad, HealthReport, Stall};
+use wire::private::health::{DegradedReason, Demotion, HealthReport, Stall};
 use wire::private::tier::{
     DefaultRetention, LastError, Removed, TierOperation, TierPartition, TierStatus, VerifiedSegment,
 };
@@ -127,9 +127,7 @@ fn health_fields_keep_their_bytes() {
         peak: Duration::from_millis(peak),
     };
     let peers = [(3, stall(5, 300))].into();
-    let disk_load = DiskLoad { usual: 8, while_late: 9 };
-    let report =
-        HealthReport { wall_ms: 7, disk: stall(1, 2), disk_load, shards: stall(3, 4), peers };
+    let report = HealthReport { wall_ms: 7, disk: stall(1, 2), shards: stall(3, 4), peers };
     let demotion = Demotion { reason: DegradedReason::DiskStalled, required_offset: 9 };
     let (mut request, mut response) = (TaggedFields::EMPTY, TaggedFields::EMPTY);
     report.add_to(&mut request);
@@ -137,7 +135,7 @@ fn health_fields_keep_their_bytes() {
     let bytes = |fields: &TaggedFields, tag| fields.get(tag).expect("it was added").to_vec();
     assert_eq!(
         bytes(&request, Tag::Health),
-        b"\0\0\0\0\0\0\0\x07\x01\x02\x08\x09\x03\x04\x01\x06\x05\xac\x02"
+        b"\0\0\0\0\0\0\0\x07\x01\x02\x03\x04\x01\x06\x05\xac\x02"
     );
     assert_eq!(bytes(&response, Tag::Demotion), b"\0\0\0\0\0\0\0\x09\x0cDiskStalled");
     assert_eq!(

@@ -50,10 +50,6 @@ pub struct Space {
     pub available: u64,
 }
 
-/// The number of a block device.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Device(pub u64);
-
 /// A file system.
 pub trait Disk: Send + Sync {
     /// Opens the file at `path`.
@@ -99,17 +95,6 @@ pub trait Disk: Send + Sync {
     /// Whether [`File::write_direct`] bypasses the page cache on the volume that holds `path`.
     fn supports_direct_writes(&self, _path: &Path) -> bool {
         false
-    }
-
-    /// Returns the device of the volume that holds `path`, if it is known.
-    fn device(&self, _path: &Path) -> Option<Device> {
-        None
-    }
-
-    /// Returns how many bytes a device has read and written for all processes, if the kernel counts
-    /// that. This does not wait for the device.
-    fn transferred_bytes(&self, _device: Device) -> Option<u64> {
-        None
     }
 
     /// Reads a whole small file.

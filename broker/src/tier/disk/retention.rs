@@ -28,7 +28,7 @@ pub(in crate::tier) async fn confirm_expired_copies(manager: &RemoteLogManager) 
             && replicas.partition(id).is_ok_and(|it| Rc::ptr_eq(&it, &partition))
         {
             partition.borrow_mut().confirm_remote_copies(end);
-            replicas.check_retention(&partition, replicas.now()).await;
+            replicas.check_retention(&partition).await;
             // What is still unconfirmed waits for the next regular check.
             partition.borrow_mut().take_unconfirmed(now);
         }

@@ -181,8 +181,9 @@ fn parse_response(response: Response<String>, local_time_ms: i64) -> Result<Metr
 /// Scrapes all brokers that are reachable from this host and adds the results to `facts`. Returns
 /// the pages by broker id.
 pub async fn scrape_all(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
-    let serving = facts.brokers.iter().filter(|(_, broker)| broker.is_serving);
-    let targets = serving.map(|(id, broker)| {
+    // A degraded broker that leads nothing is not advertised.
+    let brokers = facts.brokers.iter().filter(|(_, it)| it.is_serving || it.degraded.is_some());
+    let targets = brokers.map(|(id, broker)| {
         let listener = http_listener(facts, broker);
         (*id, listener.and_then(|listener| metrics_address(&broker.address, listener)))
     });

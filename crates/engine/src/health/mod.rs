@@ -9,12 +9,10 @@
 mod clock;
 mod contacts;
 mod tracker;
-mod transfers;
 mod verdict;
 mod waits;
 
 pub use clock::{CLOCK_TOLERANCE_MS, trusted_wall_ms};
 pub use contacts::{Contact, is_cut_off_from};
 pub use tracker::HealthTracker;
-pub use transfers::Transfers;
 pub use waits::Waits;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use wire::private::health::{ClusterTime, HealthReport};
+use wire::private::health::HealthReport;
 
-use super::clock::cluster_time;
+use super::clock::agreed_wall_ms;
 use super::verdict::{Node, Verdict, judge};
 use crate::BrokerId;
 use crate::metadata::{Degradation, DegradedBroker, Image};
@@ -116,19 +116,14 @@ impl HealthTracker {
         stall.is_some_and(|it| it < ANSWER_AGE_MAX)
     }
 
-    /// Returns the time to tell the nodes. `known_ms` is the one that the controller itself was told.
-    pub fn cluster_time(
-        &self,
-        image: &Image,
-        known_ms: Option<i64>,
-        now: Duration,
-    ) -> Option<ClusterTime> {
+    /// Returns the wall-clock time on which a majority of the registered nodes agrees.
+    pub fn cluster_wall_ms(&self, image: &Image, now: Duration) -> Option<i64> {
         let reports = image.brokers().filter_map(|(id, _)| self.nodes.get(&id)?.recent_report(now));
         let clocks_ms = reports.map(|(at, report)| {
             let age_ms = i64::try_from(now.saturating_sub(*at).as_millis()).unwrap_or(0);
             report.wall_ms.saturating_add(age_ms)
         });
-        cluster_time(clocks_ms.collect(), image.brokers().count(), known_ms)
+        agreed_wall_ms(clocks_ms.collect(), image.brokers().count())
     }
 
     fn facts(&self, image: &Image, is_controller_only: bool, now: Duration) -> Vec<Node<'_>> {

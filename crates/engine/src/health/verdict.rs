@@ -5,7 +5,6 @@
 //! | has stalled for the timeout, and four times as long as most of its peers recently did | yes |
 //! | was degraded, and is fenced, has not reported, or has stalled for half of that | still |
 //! | was degraded, and has not been healthy for long enough | still |
-//! | stalls on a disk that is busier than those of most of its peers | no |
 //! | has no peer to be compared with | no |
 //! | would make more than half of the live nodes degraded | no |
 //!
@@ -24,8 +23,6 @@ const PEER_FACTOR: u32 = 4;
 /// For how long a degraded node must be healthy before it returns. Each relapse doubles it.
 const HEALTHY_PERIOD: Duration = Duration::from_secs(10);
 const DOUBLINGS_MAX: u8 = 6;
-/// The KiB per second below which a disk is not busy, however idle the others are.
-const BUSY_RATE_MIN: u32 = 1024;
 
 /// What is known about a node.
 #[derive(Clone, Copy, Debug)]
@@ -95,10 +92,6 @@ fn symptom(node: &Node<'_>, nodes: &[Node<'_>], timeout: Duration) -> Option<Sym
         let is_peer = |it: &&Node<'_>| it.id != node.id && it.is_live && !is_degraded_alike(it);
         let peers: Vec<&Node<'_>> = nodes.iter().filter(is_peer).collect();
         let comparison = match reason {
-            // A saturated disk also holds up the shards that write to it.
-            DegradedReason::DiskStalled | DegradedReason::ShardStalled if is_busy(node, &peers) => {
-                None
-            }
             DegradedReason::DiskStalled => compare_parts(node, &peers, |it| it.disk),
             DegradedReason::ShardStalled => compare_parts(node, &peers, |it| it.shards),
             DegradedReason::Unreachable => compare_links(node, &peers, timeout / weight),
@@ -107,15 +100,6 @@ fn symptom(node: &Node<'_>, nodes: &[Node<'_>], timeout: Duration) -> Option<Sym
         let is_stalled = own * weight >= timeout.max(usual * PEER_FACTOR);
         is_stalled.then_some(Symptom { reason, stall: own })
     })
-}
-
-/// Whether a node's disk is late because it has more to do than its peers'. With the same load, a
-/// disk that cannot keep up transfers less than theirs.
-fn is_busy(node: &Node<'_>, peers: &[&Node<'_>]) -> bool {
-    let rates = peers.iter().filter_map(|peer| Some(peer.report?.disk_load.usual));
-    let usual = upper_median(rates.collect()).unwrap_or(0);
-    let busy_rate = BUSY_RATE_MIN.max(usual.saturating_add(usual / 4));
-    node.report.is_some_and(|it| it.disk_load.while_late >= busy_rate)
 }
 
 /// A node's current stall, and the recent peak that more than half of its peers stayed within.

@@ -6,7 +6,6 @@
 //! | Word | Meaning |
 //! | --- | --- |
 //! | `disk=4`, `shard=4`, `2=4` | It stalls on its disk, a shard or node 2. `0/4` is a past stall. |
-//! | `usual=8`, `late=8` | The MiB per second of its disk, as a rule and while it was late. |
 //! | `fenced`, `silent` | It is fenced; it has not reported. |
 //! | `was=disk`, `relapses=1`, `healthy=9` | The previous decision, and the time since. |
 
@@ -40,8 +39,6 @@ fn parse_node(id: i32, words: &str, count: i32) -> (Node<'static>, Option<Health
             "silent" => {}
             "fenced" => node.is_live = false,
             "disk" => report.disk = stall(),
-            "usual" => report.disk_load.usual = value.parse::<u32>().unwrap() << 10,
-            "late" => report.disk_load.while_late = value.parse::<u32>().unwrap() << 10,
             "shard" => report.shards = stall(),
             "was" => {
                 let reason = *DegradedReason::ALL.iter().find(|it| it.label() == value).unwrap();
@@ -102,18 +99,6 @@ fn node_is_judged_against_its_peers() {
         ("disk=9|silent|silent", ""),
         ("disk=9|fenced|fenced", ""),
         ("disk=9 fenced||", ""),
-    ]);
-}
-
-#[test]
-fn disk_that_does_more_than_its_peers_is_busy_and_not_sick() {
-    check(&[
-        ("disk=9 late=1||", ""),
-        ("disk=9 shard=9 late=100|usual=80|usual=80", ""),
-        ("disk=9 late=99|usual=80|usual=80", "1:disk"),
-        ("disk=9 usual=100 late=0||", "1:disk"),
-        ("disk=9 late=100|1=3|1=3", "1:network"),
-        ("disk=9 usual=100 late=100|disk=9 usual=100 late=100|||usual=9", ""),
     ]);
 }
 

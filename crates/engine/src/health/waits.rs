@@ -6,7 +6,7 @@ use std::time::Duration;
 use wire::private::health::Stall;
 
 /// For how long a late answer counts toward [`Stall::current`].
-pub(super) const WINDOW: Duration = Duration::from_secs(10);
+const WINDOW: Duration = Duration::from_secs(10);
 /// For how long it counts toward [`Stall::peak`].
 const PEAK_WINDOW: Duration = Duration::from_secs(60);
 /// A late answer counts as at least this long, so that frequent short delays add up. A lost packet
@@ -61,12 +61,6 @@ impl Waits {
     /// Whether a probe is waiting, and its answer is already late.
     pub fn is_overdue(&self, now: Duration) -> bool {
         !self.pending_cost(now).is_zero()
-    }
-
-    /// Returns when a probe was last late, if that counts toward [`Stall::current`].
-    pub fn late_at(&self, now: Duration) -> Option<Duration> {
-        let answered_at = self.late_answers.back().map(|it| it.at).filter(|at| now < *at + WINDOW);
-        self.is_overdue(now).then_some(now).or(answered_at)
     }
 
     /// Sums up the waits.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use world::disk::{Device, DirEntry, LockGuard, Space};
+use world::disk::{DirEntry, LockGuard, Space};
 use world::{Disk, File, OpenMode};
 
 use super::Journal;
@@ -126,13 +126,5 @@ impl Disk for JournaledDisk {
 
     fn supports_direct_writes(&self, path: &Path) -> bool {
         self.0.disk.supports_direct_writes(path)
-    }
-
-    fn device(&self, path: &Path) -> Option<Device> {
-        self.0.disk.device(path)
-    }
-
-    fn transferred_bytes(&self, device: Device) -> Option<u64> {
-        self.0.disk.transferred_bytes(device)
     }
 }

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::Tag;
 use crate::named_enum::named_enum;
 use crate::{DecodeError, Reader, TaggedFields, Writer};
@@ -69,15 +67,6 @@ impl Stall {
     }
 }
 
-/// How fast a node's data disk reads and writes, in KiB per second. Zero if that is unknown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DiskLoad {
-    /// The rate over the last few seconds.
-    pub usual: u32,
-    /// The rate when a probe was last late, if one was in those seconds.
-    pub while_late: u32,
-}
-
 /// The progress that a node reports in each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HealthReport {
@@ -85,8 +74,6 @@ pub struct HealthReport {
     pub wall_ms: i64,
     /// The wait for the data disk.
     pub disk: Stall,
-    /// What the data disk does meanwhile.
-    pub disk_load: DiskLoad,
     /// The wait for the slowest shard.
     pub shards: Stall,
     /// The wait for each peer that the node probes, by node ID.
@@ -99,8 +86,6 @@ impl HealthReport {
         let mut writer = Writer::new();
         writer.i64(self.wall_ms);
         self.disk.write(&mut writer);
-        writer.uvarint(self.disk_load.usual);
-        writer.uvarint(self.disk_load.while_late);
         self.shards.write(&mut writer);
         writer.uvarint(u32::try_from(self.peers.len()).expect("node IDs have 32 bits"));
         for (id, stall) in &self.peers {
@@ -116,7 +101,6 @@ impl HealthReport {
             let mut report = Self {
                 wall_ms: reader.i64()?,
                 disk: Stall::read(reader)?,
-                disk_load: DiskLoad { usual: reader.uvarint()?, while_late: reader.uvarint()? },
                 shards: Stall::read(reader)?,
                 peers: BTreeMap::new(),
             };
@@ -155,31 +139,5 @@ impl Demotion {
             reason: DegradedReason::parse(&reason)?,
             required_offset: required_offset.try_into().ok()?,
         })
-    }
-}
-
-/// The wall-clock time that the controller tells the nodes, in milliseconds since the Unix epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClusterTime {
-    /// More than half of the nodes agree on it.
-    Agreed(i64),
-    /// There is no such majority. Only a process that has never been told a time takes this one.
-    Fallback(i64),
-}
-
-impl ClusterTime {
-    /// Adds the time to the fields of a response.
-    pub fn add_to(self, fields: &mut TaggedFields) {
-        let (tag, wall_ms) = match self {
-            Self::Agreed(wall_ms) => (Tag::ClusterTime, wall_ms),
-            Self::Fallback(wall_ms) => (Tag::FallbackTime, wall_ms),
-        };
-        fields.add(tag, Bytes::copy_from_slice(&wall_ms.to_be_bytes()));
-    }
-
-    /// Returns the time in those fields, if there is one that can be read.
-    pub fn of(fields: &TaggedFields) -> Option<Self> {
-        let read = |tag| fields.read(tag, Reader::i64).ok().flatten();
-        read(Tag::ClusterTime).map(Self::Agreed).or(read(Tag::FallbackTime).map(Self::Fallback))
     }
 }

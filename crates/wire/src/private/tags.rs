@@ -49,10 +49,8 @@ tags! {
     Health = 10_011 in BrokerHeartbeatRequest;
     /// A [`Demotion`](super::health::Demotion).
     Demotion = 10_001 in BrokerHeartbeatResponse;
-    /// The wall-clock time on which a majority of the nodes agrees, in 64 bits.
+    /// The wall-clock time on which a majority of the nodes agrees or last agreed, in 64 bits.
     ClusterTime = 10_002 in BrokerHeartbeatResponse, BrokerRegistrationResponse;
-    /// In its place, the time for a node that knows none yet.
-    FallbackTime = 10_003 in BrokerHeartbeatResponse, BrokerRegistrationResponse;
     /// Any bytes, which the response repeats. They show whether a link carries large packets.
     Padding = 10_000 in FetchMetadataRequest, FetchMetadataResponse;
     /// The follower has no contact with a controller. The content is its metadata offset, in 64 bits.

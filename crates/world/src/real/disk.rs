@@ -4,7 +4,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use rustix::io::Errno;
 
 use super::reclaimer::{DEFERRED_BYTES_MIN, DeferredClose, Reclaimer};
-use crate::disk::{Device, DirEntry, Disk, File, LockGuard, OpenMode, Space, TooManyFiles};
+use crate::disk::{DirEntry, Disk, File, LockGuard, OpenMode, Space, TooManyFiles};
 
 use super::platform;
 
@@ -205,14 +205,6 @@ impl Disk for RealDisk {
         let text = fs::read_to_string(&self.boot_id_path).ok()?;
         let text = text.trim();
         (!text.is_empty()).then(|| text.to_owned())
-    }
-
-    fn device(&self, path: &Path) -> Option<Device> {
-        Some(Device(fs::metadata(path).ok()?.dev()))
-    }
-
-    fn transferred_bytes(&self, device: Device) -> Option<u64> {
-        platform::transferred_bytes(device.0)
     }
 }
 

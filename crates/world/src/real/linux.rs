@@ -152,18 +152,6 @@ pub(super) fn drop_cached(file: &File, offset: u64, len: u64) {
     }
 }
 
-/// Returns the bytes of a block device's completed reads and writes. Network file systems and
-/// Btrfs have no such device.
-pub(super) fn transferred_bytes(device: u64) -> Option<u64> {
-    const SECTOR_BYTES: u64 = 512;
-    const SECTORS_READ: usize = 2;
-    const SECTORS_WRITTEN: usize = 6;
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-    let text = read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
-    let field = |index| text.split_whitespace().nth(index)?.parse::<u64>().ok();
-    field(SECTORS_READ)?.checked_add(field(SECTORS_WRITTEN)?)?.checked_mul(SECTOR_BYTES)
-}
-
 /// Returns the resource usage of this process, or `None` without `/proc`.
 pub(super) fn usage() -> Option<ResourceUsage> {
     /// The unit of CPU time in `/proc` (`USER_HZ`), which is independent of the kernel's own tick

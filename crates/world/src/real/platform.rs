@@ -45,7 +45,6 @@ calls! {
     fn send_file(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, offset: u64, len: usize) -> io::Result<usize>;
     fn supports_direct_writes(path: &Path) -> bool;
     fn sync_volume(file: &File) -> io::Result<()>;
-    fn transferred_bytes(device: u64) -> Option<u64>;
     fn unmap_executable_pages() -> Option<()>;
     fn usage() -> Option<ResourceUsage>;
 }

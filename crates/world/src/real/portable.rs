@@ -65,11 +65,6 @@ pub(super) fn is_only_descriptor(_file: &File) -> bool {
 /// Does nothing, because dropping cached pages is only a hint.
 pub(super) fn drop_cached(_file: &File, _offset: u64, _len: u64) {}
 
-/// Returns `None`, because there are no portable statistics of a device.
-pub(super) fn transferred_bytes(_device: u64) -> Option<u64> {
-    None
-}
-
 /// Returns `None`, because no portable call reports all of the values.
 pub(super) fn usage() -> Option<ResourceUsage> {
     None

@@ -6,6 +6,7 @@ use wire::private::health::DegradedReason;
 
 use super::{Broker, Image, Partition};
 use crate::ids::BrokerId;
+use crate::metadata::features::LEVEL_DEGRADED_BROKERS;
 
 /// The state of a degraded node. It ends when the node registers a new process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +38,11 @@ impl Image {
     /// Returns all degradations, in node ID order.
     pub fn degradations(&self) -> impl Iterator<Item = (BrokerId, Degradation)> {
         self.degradations.iter().map(|(id, degradation)| (*id, *degradation))
+    }
+
+    /// Whether there are several nodes, and all of them report their clocks.
+    pub fn compares_clocks(&self) -> bool {
+        self.brokers.len() > 1 && self.require_level(LEVEL_DEGRADED_BROKERS).is_ok()
     }
 
     /// Returns the live brokers, without the degraded ones that lead nothing. Clients send some

@@ -301,6 +301,25 @@ fn broker_that_starts_with_a_wrong_clock_deletes_nothing_while_another_is_down()
 }
 
 #[test]
+fn nothing_expires_until_the_nodes_have_agreed_on_the_time() {
+    run_with(5216, &SETTINGS, async |cluster| {
+        let (admin, controller, other) = start(cluster).await;
+        cluster.kill(other % 3 + 1);
+        cluster.simulation.sleep(5 * SECOND).await;
+        for (id, days) in [(controller, 9), (other, 8)] {
+            cluster.kill(id);
+            cluster.simulation.jump_clock(cluster.host(id), days * 86_400_000);
+            cluster.start(id);
+        }
+        cluster.simulation.sleep(20 * SECOND).await;
+        assert_eq!(offsets(&admin, OffsetSpec::Earliest).await, [0; 3]);
+        cluster.simulation.jump_clock(cluster.host(other), 86_400_000);
+        cluster.simulation.sleep(5 * SECOND).await;
+        assert_eq!(offsets(&admin, OffsetSpec::Earliest).await, [1; 3]);
+    });
+}
+
+#[test]
 fn replicated_partitions_go_on_without_a_controller() {
     let settings = [&DEDICATED[..], &[("offsets.topic.replication.factor", "2")]].concat();
     run_with(5211, &settings, async |cluster| {
