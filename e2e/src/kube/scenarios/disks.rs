@@ -24,6 +24,9 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest allowed gap in acknowledgements.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 const GIB: i64 = 1 << 30;
+/// The Cluster `demo`, on three volumes of [`create_volume`].
+pub(super) const SIZED_CLUSTER: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
+     spec: {replicas: 3, storage: {size: 1Gi, storageClassName: sized}}\n---\n";
 
 /// Returns the name of a node's volume. It is unique per run, because volumes of earlier runs keep
 /// their data.
@@ -70,9 +73,7 @@ fn storage_limit(ctx: &TestContext<'_>) -> Result<Option<i64>> {
 
 fn expand_volumes(ctx: &mut TestContext<'_>) -> Result<()> {
     (0..3).try_for_each(|node| create_volume(ctx, node).map(drop))?;
-    let cluster = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\nspec: {replicas: 3, storage: \
-                   {size: 1Gi, storageClassName: sized}}\n---\n";
-    workload::prepare_with(ctx, cluster)?;
+    workload::prepare_with(ctx, SIZED_CLUSTER)?;
     let before = ctx.pod_uids("demo")?;
     let workload = Workload::start(ctx)?;
     wait_until("the brokers have a storage limit", SHORT_TIMEOUT, || {

@@ -15,6 +15,7 @@ use crate::s3::S3Server;
 mod admission;
 mod clusters;
 mod customization;
+mod degraded;
 mod disks;
 mod disrupted_rolls;
 mod failures;
@@ -82,7 +83,7 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
 
 /// Returns all scenarios, sorted by number.
 pub fn all() -> Vec<&'static Scenario> {
-    let groups: [&'static [Scenario]; 30] = [
+    let groups: [&'static [Scenario]; 31] = [
         install::ALL,
         clusters::ALL,
         listeners::ALL,
@@ -96,6 +97,7 @@ pub fn all() -> Vec<&'static Scenario> {
         resizing::ALL,
         failures::ALL,
         disks::ALL,
+        degraded::ALL,
         production::ALL,
         protection::ALL,
         upgrades::ALL,
