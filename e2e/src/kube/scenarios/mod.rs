@@ -15,7 +15,6 @@ use crate::s3::S3Server;
 mod admission;
 mod clusters;
 mod customization;
-mod degraded;
 mod disks;
 mod disrupted_rolls;
 mod failures;
@@ -97,7 +96,7 @@ pub fn all() -> Vec<&'static Scenario> {
         resizing::ALL,
         failures::ALL,
         disks::ALL,
-        degraded::ALL,
+        failures::degraded::ALL,
         production::ALL,
         protection::ALL,
         upgrades::ALL,

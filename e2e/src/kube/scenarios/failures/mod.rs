@@ -1,5 +1,7 @@
 //! Failures of processes, pods, volumes, nodes and networks under a continuous workload.
 
+pub(super) mod degraded;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

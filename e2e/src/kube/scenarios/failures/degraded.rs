@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::context::wait_until;
-use super::super::workload::{self, Workload};
-use super::super::{Scenario, TestContext};
-use super::disks::{SIZED_CLUSTER, create_volume};
-use super::rolls::{UNRESPONSIVE_PAUSE_MAX, change_static_config, ready_pods};
-use super::{active_controller, topic, wait_until_healthy};
+use super::super::super::context::wait_until;
+use super::super::super::workload::{self, Workload};
+use super::super::super::{Scenario, TestContext};
+use super::super::disks::{SIZED_CLUSTER, create_volume};
+use super::super::rolls::{UNRESPONSIVE_PAUSE_MAX, change_static_config, ready_pods};
+use super::super::{active_controller, topic, wait_until_healthy};
 
-pub(super) const ALL: &[Scenario] = &[Scenario {
+pub(in crate::kube::scenarios) const ALL: &[Scenario] = &[Scenario {
     number: 113,
     name: "the active controller's volume freezes: the others take over, a roll spares them, and it returns by itself",
     time_limit: Duration::from_secs(420),
