@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use engine::BrokerId;
 use storage::{LogDir, sealed};
@@ -15,8 +14,6 @@ use world::{Disk, World};
 const FORMAT: u32 = 1;
 /// The version while it has a journal. A higher version comes from a newer Klamm and is rejected.
 const JOURNAL_FORMAT: u32 = 2;
-/// How often to retry the lock while another process holds it.
-const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reason why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +24,7 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// The directory belongs to another broker or cluster.
+    /// The directory belongs to another broker.
     #[error(
         "{path} belongs to {key} {found}, this broker has {expected}; hint: it is another broker's \
          directory, or the configuration has changed"
@@ -40,6 +37,20 @@ pub enum DataDirError {
         /// The value in the directory.
         found: String,
         /// The configured value.
+        expected: String,
+    },
+    /// The directory belongs to another cluster.
+    #[error(
+        "{path} belongs to cluster.id {found}, this broker has {expected}; hint: it is another broker's \
+         directory, or the configuration has changed; to start a clone from a snapshot, set \
+         klamm.clone.of={found}"
+    )]
+    OtherCluster {
+        /// The directory.
+        path: PathBuf,
+        /// The ID in the directory.
+        found: String,
+        /// The configured ID.
         expected: String,
     },
     /// The directory was written by a newer version.
@@ -119,39 +130,14 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Locks the directory, and creates it and its identity if it is new. Waits up to `timeout` for
-    /// another process to release it.
-    pub(crate) async fn acquire(
+    /// Locks the directory, and creates it and its identity if it is new. An existing one must have
+    /// `cluster_id`, or else `clone_of`. It blocks.
+    pub(crate) fn open(
         world: &World,
         path: &Path,
         node: BrokerId,
         cluster_id: Option<&str>,
-        timeout: Duration,
-    ) -> Result<Self, DataDirError> {
-        let deadline = world.clock.tick().saturating_add(timeout);
-        let mut warned = false;
-        loop {
-            match Self::open(world, path, node, cluster_id) {
-                Err(DataDirError::InUse { .. }) if world.clock.tick() < deadline => {
-                    if !std::mem::replace(&mut warned, true) {
-                        let (path, seconds) = (path.display(), timeout.as_secs());
-                        tracing::warn!(
-                            %path, seconds,
-                            "the data directory is in use by another klamm; waiting for it to exit"
-                        );
-                    }
-                    world.clock.sleep(LOCK_RETRY_INTERVAL).await;
-                }
-                result => return result,
-            }
-        }
-    }
-
-    fn open(
-        world: &World,
-        path: &Path,
-        node: BrokerId,
-        cluster_id: Option<&str>,
+        clone_of: Option<&str>,
     ) -> Result<Self, DataDirError> {
         let disk = &*world.disk;
         let io_error = |source| DataDirError::Io { path: path.to_owned(), source };
@@ -161,7 +147,11 @@ impl DataDir {
         let has_copy = disk.exists(&path.join(IDENTITY_COPY_FILE)) && LogDir::was_used(disk, path);
         let (cluster_id, directory) = if disk.exists(&file) || has_copy {
             let identity = Identity::read(disk, path, &file)?;
-            identity.check(path, node, cluster_id)?;
+            identity.check(
+                path,
+                node,
+                cluster_id.filter(|_| clone_of != Some(&identity.cluster_id)),
+            )?;
             // Without the quorum's files, the node could vote twice in a term or form a cluster
             // without topics.
             if LogDir::was_used(disk, path) && !disk.exists(&path.join(METADATA_DIR)) {
@@ -204,8 +194,34 @@ impl DataDir {
 
     /// Returns the directory of the quorum's files.
     pub(crate) fn metadata_dir(&self) -> PathBuf {
-        self.path.join(METADATA_DIR)
+        metadata_dir(&self.path)
     }
+
+    /// Gives the directory a new ID, so that the cluster takes it for a new disk.
+    pub(crate) fn replace_directory_id(&mut self, world: &World) -> io::Result<()> {
+        let directory = random_id(world);
+        let line = |id: Uuid| format!("directory.id={id}");
+        replace_line(&*world.disk, &self.path, &line(self.directory), &line(directory))?;
+        self.directory = directory;
+        Ok(())
+    }
+
+    /// Makes the directory that of another cluster.
+    pub(crate) fn replace_cluster_id(
+        &mut self,
+        disk: &dyn Disk,
+        cluster_id: String,
+    ) -> io::Result<()> {
+        let line = |id: &str| format!("cluster.id={id}");
+        replace_line(disk, &self.path, &line(&self.cluster_id), &line(&cluster_id))?;
+        self.cluster_id = cluster_id;
+        Ok(())
+    }
+}
+
+/// Returns the directory of the quorum's files in the data directory `path`.
+pub(crate) fn metadata_dir(path: &Path) -> PathBuf {
+    path.join(METADATA_DIR)
 }
 
 /// Whether the directory has no identity file yet.
@@ -230,13 +246,17 @@ pub fn lacks_journal(disk: &dyn Disk, path: &Path) -> bool {
 
 /// Changes the directory's format, so that versions without a journal refuse it, or accept it again.
 pub(crate) fn set_needs_journal(disk: &dyn Disk, path: &Path, is_needed: bool) -> io::Result<()> {
+    replace_line(disk, path, &format_line(!is_needed), &format_line(is_needed))
+}
+
+/// Changes a line of the identity file, unless it has the new one already.
+fn replace_line(disk: &dyn Disk, path: &Path, old: &str, new: &str) -> io::Result<()> {
     // Damage since the start must not reach the copy.
     restore_identity(disk, path)?;
     let file = path.join(IDENTITY_FILE);
-    let text = String::from_utf8_lossy(&disk.read(&file)?)
-        .replace(&format_line(!is_needed), &format_line(is_needed));
-    if !text.contains(&format_line(is_needed)) {
-        return Err(io::Error::other(format!("{} has an unexpected klamm.format", file.display())));
+    let text = String::from_utf8_lossy(&disk.read(&file)?).replace(old, new);
+    if !text.contains(new) {
+        return Err(io::Error::other(format!("{} lacks the line {old}", file.display())));
     }
     // The copy comes first, because it wins if they differ.
     disk.replace(&path.join(IDENTITY_COPY_FILE), sealed::seal(&text).as_bytes())?;
@@ -280,7 +300,7 @@ fn lock(disk: &dyn Disk, path: &Path) -> Result<Box<dyn LockGuard>, DataDirError
     })
 }
 
-fn random_id(world: &World) -> Uuid {
+pub(crate) fn random_id(world: &World) -> Uuid {
     let mut id = [0; 16];
     world.rng.fill("cluster-id", &mut id);
     Uuid(id)
@@ -338,16 +358,15 @@ impl Identity {
         node: BrokerId,
         cluster_id: Option<&str>,
     ) -> Result<(), DataDirError> {
-        let mismatch = |key, found: &str, expected: String| {
-            let (path, found) = (path.to_owned(), found.to_owned());
-            Err(DataDirError::IdentityMismatch { path, key, found, expected })
-        };
+        let path = path.to_owned();
         if self.node != node.to_string() {
-            return mismatch("node.id", &self.node, node.to_string());
+            let (found, expected) = (self.node.clone(), node.to_string());
+            return Err(DataDirError::IdentityMismatch { path, key: "node.id", found, expected });
         }
         match cluster_id {
             Some(expected) if *expected != *self.cluster_id => {
-                mismatch("cluster.id", &self.cluster_id, expected.to_owned())
+                let (found, expected) = (self.cluster_id.clone(), expected.to_owned());
+                Err(DataDirError::OtherCluster { path, found, expected })
             }
             Some(_) | None => Ok(()),
         }

@@ -9,6 +9,7 @@ use engine::{BrokerId, Now};
 use wire::private::health::HealthReport;
 use world::{TaskSupervisor, World, watch};
 
+use crate::disk_stamps::DiskStamps;
 use crate::health::Health;
 use crate::ids::PartitionId;
 use crate::lifecycle::Lifecycle;
@@ -25,6 +26,7 @@ pub(crate) struct Node {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) supervisor: TaskSupervisor,
     pub(crate) health: Health,
+    pub(crate) disk: Arc<DiskStamps>,
     pub(crate) peers: PeerConnector,
     pub(crate) security: Arc<Security>,
     pub(crate) states: watch::Receiver<Arc<State>>,

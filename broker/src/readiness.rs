@@ -58,7 +58,8 @@ impl Readiness {
         }
         match self.node.lifecycle.phase() {
             Phase::Ready => self.check_progress().and_then(|()| self.evaluate()),
-            phase @ (Phase::Starting | Phase::Stopping) => Err(phase.to_string()),
+            Phase::Starting => Err(self.node.lifecycle.startup_wait.describe()),
+            phase @ Phase::Stopping => Err(phase.to_string()),
         }
     }
 

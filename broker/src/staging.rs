@@ -70,17 +70,17 @@ pub(crate) async fn run(replicas: &Rc<ReplicaManager>, tiers: &Arc<TieredStorage
         }
         let fallback = switch.update(written, min_rate, now);
         let is_busy = fallback.is_none();
-        uploader.tiers.set_staging_fallback(fallback);
-        uploader.tiers.expire_downloads();
+        uploader.tiers.replication.set_staging_fallback(fallback);
+        uploader.tiers.replication.expire_downloads();
         // Requests that began while the broker was busy may still start staging.
         if is_busy || was_busy {
             was_busy = uploader.gather().await || is_busy;
         }
-        if uploader.tiers.should_probe_uploads() && !uploader.is_probing.replace(true) {
+        if uploader.tiers.replication.should_probe_uploads() && !uploader.is_probing.replace(true) {
             let uploader = Rc::clone(&uploader);
             node.supervisor.spawn_essential("staging-probe", async move {
                 // The request itself records whether uploads work again.
-                let _ = uploader.tiers.upload_staged(vec![0; PROBE_BYTES].into()).await;
+                let _ = uploader.tiers.replication.upload_staged(vec![0; PROBE_BYTES].into()).await;
                 uploader.is_probing.set(false);
             });
         }
@@ -208,7 +208,7 @@ impl Uploader {
             slices.push((slice, start..object.len(), crc32c(&object[start..])));
             yielder.step().await;
         }
-        let key = self.tiers.upload_staged(object.freeze()).await.ok();
+        let key = self.tiers.replication.upload_staged(object.freeze()).await.ok();
         let ranges = slices.iter().map(|(slice, bytes, crc)| {
             let range = ObjectRange {
                 object: key?,
@@ -224,7 +224,7 @@ impl Uploader {
         let results = slices.into_iter().map(|(slice, ..)| (slice, uploaded.next())).collect();
         self.update(results, Staging::on_uploaded).await;
         self.in_flight.update(|used| used - size);
-        self.tiers.notify_uploaded();
+        self.tiers.replication.notify_uploaded();
     }
 
     /// Applies `change` to each partition that is still in the slice's epoch.

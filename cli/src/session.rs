@@ -67,8 +67,9 @@ async fn start_with<F: Future<Output = Result<RunningBroker, StartError>>>(
     let disk = RealDisk::new((&settings.broker.boot_id_path).into());
     let world = World { disk: Arc::new(disk), ..host.clone() };
     let bucket = bucket::connect(&settings.broker, &world).await.map_err(StartError::Bucket)?;
-    // The probe writes to the bucket, which a read-only copy must never do.
-    let may_write = settings.broker.tier_restore != Restore::ReadOnly;
+    // The probe writes to the bucket, which a read-only copy or a clone must never do.
+    let may_write =
+        settings.broker.tier_restore != Restore::ReadOnly && settings.broker.clone_of.is_none();
     if let Some(bucket) = bucket.as_ref().filter(|_| may_write) {
         // Ends with the probe.
         spawn_local(probe_bucket(Arc::clone(bucket), settings.broker.clone(), world.clone()));

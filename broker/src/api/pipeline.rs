@@ -55,7 +55,7 @@ fn run(context: &Rc<ConnectionContext>, frame: BytesMut) -> Result<LocalFuture<R
     check_version(&ctx)?;
     authenticate(&ctx)?;
     check_listener(&ctx)?;
-    check_available(&ctx)?;
+    check_available(&ctx, &body)?;
     Ok(ctx.metered(body, |ctx, body| {
         match CONTROLLER.contains(&ctx.key)
             && !ctx.context.is_forwarded
@@ -162,20 +162,16 @@ fn check_listener(ctx: &RequestContext) -> Result<(), Reply> {
 
 /// Rejects requests while the broker is starting, except for logins and requests from other
 /// brokers.
-fn check_available(ctx: &RequestContext) -> Result<(), Reply> {
+fn check_available(ctx: &RequestContext, body: &Body) -> Result<(), Reply> {
     if ctx.context.is_forwarded || LOGIN.contains(&ctx.key) || BETWEEN_BROKERS.contains(&ctx.key) {
         return Ok(());
     }
     let lifecycle = &ctx.node().lifecycle;
     if ctx.key == ApiKey::DescribeBrokers
         && ctx.context.session.privilege() != Privilege::Acls
-        && let Some(reason) = lifecycle.not_ready.get()
+        && let Some(response) = maintenance::describe_brokers::own_state(ctx, body)
     {
-        // Only this broker knows why it is not ready, so the request is not forwarded.
-        return Err(ctx.encode_response(
-            &maintenance::describe_brokers::not_ready_response(&reason),
-            Duration::ZERO,
-        ));
+        return Err(ctx.encode_response(&response, Duration::ZERO));
     }
     if !lifecycle.is_serving() {
         // Clients retry after a reset. Some give up after an orderly close.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::broker_sessions::Event;
 use engine::metadata::{
-    AlterPartition, Controller, Heartbeat, RegisterBrokerError, Registration, SupportedFeature,
+    AlterPartition, Controller, Heartbeat, Predecessor, RegisterBrokerError, Registration,
+    SupportedFeature,
 };
 use engine::{BrokerId, LeaderEpoch};
 use wire::alter_partition::response::{PartitionData, TopicData};
@@ -56,15 +57,15 @@ impl ControllerRequest for BrokerRegistrationRequest {
             rack: self.rack.as_deref().map(Into::into),
             features: features.collect(),
             previous_epoch: self.previous_broker_epoch,
-            predecessor_is_alive: false,
+            predecessor: Predecessor::Gone,
             is_controller_only,
         };
         let cluster_id = Arc::clone(&active.node.cluster_id);
+        let shared = Arc::clone(active);
         let outcome = active.control.decide_and_count(move |controller, changes| {
             let registered = controller.image.broker(registration.id);
-            // An unfenced broker has sent a heartbeat within its session timeout.
-            let predecessor_is_alive = registered.is_some_and(|registered| !registered.fenced);
-            let registration = Registration { predecessor_is_alive, ..registration };
+            let predecessor = shared.heartbeats.predecessor(id, registered.map(|it| &**it));
+            let registration = Registration { predecessor, ..registration };
             let unclean = controller.brokers().count_unclean_leaderships(&registration);
             let decision = controller.brokers().register_and_bootstrap(&cluster_id, registration);
             if decision.reply.is_ok() {
@@ -115,6 +116,7 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         let is_registered = state.image.broker(id).is_some_and(|broker| broker.epoch == epoch);
         let pending = is_registered.then(|| InFlightHeartbeat::begin(active, id, epoch));
         if is_registered {
+            active.heartbeats.on_heartbeat(id, epoch);
             active.set_nearly_full(id, self.unknown.has(Tag::NearlyFull));
             if let Some(report) = HealthReport::of(&self.unknown) {
                 health::on_report(active, id, epoch, report);

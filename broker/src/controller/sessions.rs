@@ -1,15 +1,17 @@
 //! Broker liveness tracking. It runs on the control thread, and acts only while this node is the
 //! active controller. [`engine::broker_sessions`] decides when a session expires.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use engine::broker_sessions::{BrokerSessions, Effect, Event, SessionConfig};
 use engine::health::{Contact, is_cut_off_from};
-use engine::metadata::Decision;
+use engine::metadata::{Broker, Decision, Predecessor};
 use engine::{BrokerId, Now};
 use futures_util::future::join_all;
 use tokio::sync::Notify;
+use world::sync::lock;
 use world::tasks::spawn_local;
 
 use super::{ActiveController, health};
@@ -35,9 +37,25 @@ pub(crate) struct HeartbeatTracker {
     sessions: Mutex<BrokerSessions>,
     /// Signals that the next session deadline may have changed.
     changed: Notify,
+    /// The epochs of the brokers whose heartbeat connections to this node are open.
+    connected: Mutex<BTreeMap<BrokerId, i64>>,
 }
 
 impl HeartbeatTracker {
+    pub(super) fn on_heartbeat(&self, id: BrokerId, epoch: i64) {
+        lock(&self.connected).insert(id, epoch);
+    }
+
+    /// Returns the state of the process that is registered as `broker`.
+    pub(super) fn predecessor(&self, id: BrokerId, broker: Option<&Broker>) -> Predecessor {
+        // An unfenced broker has sent a heartbeat within its session timeout.
+        match broker.filter(|broker| !broker.fenced) {
+            None => Predecessor::Gone,
+            Some(it) if lock(&self.connected).get(&id) == Some(&it.epoch) => Predecessor::Connected,
+            Some(_) => Predecessor::Disconnected,
+        }
+    }
+
     fn sessions(&self) -> MutexGuard<'_, BrokerSessions> {
         self.sessions.lock().expect("the lock is not poisoned")
     }
@@ -151,6 +169,7 @@ fn probe_all(active: &Arc<ActiveController>) {
 /// Handles the closing of a broker's heartbeat connection. Its process may be exiting, and sockets
 /// close in no fixed order, so this probes its port several times.
 pub(crate) fn connection_lost(active: &Arc<ActiveController>, id: BrokerId) {
+    lock(&active.heartbeats.connected).remove(&id);
     let active = Arc::clone(active);
     // Ends with the last probe.
     spawn_local(async move {

@@ -195,6 +195,8 @@ pub(crate) async fn register(
 ) -> i64 {
     let mut last_error_code = None;
     loop {
+        channel.check_disk(info.listeners.first()).await;
+        lifecycle.node.lifecycle.startup_wait.set("the controller to register this node");
         let sent_at = lifecycle.node.world.clock.tick();
         match channel.send(registration_request(lifecycle, info), REQUEST_TIMEOUT).await {
             Ok(response) if response.error_code == 0 => {
@@ -220,7 +222,11 @@ pub(crate) async fn register(
                     ));
                 }
             }
-            Err(error) => tracing::debug!(%error, "cannot register yet"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot register yet");
+                let subject = format!("the controller to register this node: {error}");
+                lifecycle.node.lifecycle.startup_wait.set(subject);
+            }
         }
         lifecycle.node.world.clock.sleep(RETRY_BACKOFF).await;
     }
@@ -243,7 +249,8 @@ fn rejection_reason(lifecycle: &BrokerLifecycle, code: Option<ErrorCode>) -> Str
             )
         }
         Some(ErrorCode::DuplicateBrokerRegistration) => {
-            "another process is registered with this node.id and a different data directory"
+            "another process is registered with this node.id and a different data directory, or a \
+             copy of this one"
                 .to_owned()
         }
         Some(ErrorCode::InvalidRegistration)

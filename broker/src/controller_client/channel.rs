@@ -48,6 +48,12 @@ impl ControllerChannel {
         self.send_remote(&request, timeout).await
     }
 
+    /// Completes when the quorum has a leader and nothing shows that this node's disk is a copy.
+    /// Otherwise the node stops. `advertised` is its first listener.
+    pub(crate) async fn check_disk(&self, advertised: Option<&config::Listener>) {
+        self.local.quorum.check_disk(advertised.map(|it| (it.host.clone(), it.port))).await;
+    }
+
     /// Sends a request that has no local equivalent, such as an Envelope.
     pub(crate) async fn forward<R: Request>(
         &self,

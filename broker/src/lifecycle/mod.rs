@@ -1,12 +1,14 @@
 //! The phase of the broker process and its shutdown signals.
 
 mod not_ready;
+mod startup_wait;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use world::watch;
 
 pub(crate) use not_ready::NotReadyReason;
+pub(crate) use startup_wait::{QUIET_TIME, StartupWait};
 
 /// The phase of the broker process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,15 +34,17 @@ pub(crate) struct Lifecycle {
     stopping: watch::Sender<bool>,
     killed: watch::Sender<bool>,
     pub(crate) not_ready: NotReadyReason,
+    pub(crate) startup_wait: StartupWait,
 }
 
 impl Lifecycle {
-    pub(crate) fn new(not_ready: NotReadyReason) -> Self {
+    pub(crate) fn new(not_ready: NotReadyReason, startup_wait: StartupWait) -> Self {
         Self {
             phase: AtomicUsize::new(Phase::Starting as usize),
             stopping: watch::channel(false).0,
             killed: watch::channel(false).0,
             not_ready,
+            startup_wait,
         }
     }
 

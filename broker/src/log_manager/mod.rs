@@ -7,7 +7,7 @@ pub(crate) mod journal;
 mod storage_use;
 pub(crate) mod strays;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::memory::Share;
 use crate::metadata::State;
 use crate::metrics::{Counter, Metrics};
 use crate::node::Node;
-use crate::{data_dir, previous_broker_epoch};
+use crate::{data_dir, disk_stamps, previous_broker_epoch};
 
 pub(crate) use self::corruption::REPAIR_HINT;
 pub(crate) use self::disk_failure::DiskFailure;
@@ -64,6 +64,8 @@ pub(crate) struct LogManager {
     dir_owners: Mutex<BTreeMap<TopicPartition, TopicId>>,
     /// The stray directories that were found at startup, and still have a partition's name.
     unmoved_strays: Mutex<Vec<storage::DiscoveredPartition>>,
+    /// The logs that were found at startup, and are replicated again instead of being loaded.
+    pub(crate) outdated: Mutex<BTreeSet<TopicPartition>>,
     /// Whether the data directory is on a case-insensitive file system.
     pub(crate) ignores_case: bool,
 }
@@ -100,6 +102,7 @@ impl LogManager {
             shared_download_budget: Share::SharedDownloads.bytes(broker, disk),
             dir_owners: Mutex::default(),
             unmoved_strays: Mutex::default(),
+            outdated: Mutex::default(),
             ignores_case: data_dir::ignores_case(disk, log_dir.path()),
             node,
             metrics,
@@ -109,13 +112,18 @@ impl LogManager {
 
     /// Prepares the directory for loading: moves stray partitions aside and drops their checkpoints.
     pub(crate) async fn prepare(&self, state: &State) -> Result<(), OpenError> {
-        let checkpoints = strays::move_strays_aside(self, &state.image).await;
+        let disk = Arc::clone(&self.node.world.disk);
+        let is_rejoining = disk_stamps::is_rejoining(&*disk, self.log_dir.path());
+        let checkpoints = strays::move_strays_aside(self, state, is_rejoining).await;
         self.log_dir.limit_producer_memory(
             Share::Producers.bytes(&self.node.state().settings.broker, &*self.node.world.disk),
         );
         let log_dir = self.log_dir.clone();
         // A recreated log must not inherit the old start offset, which may be above all of its records.
-        let write = move || log_dir.write_checkpoints(&checkpoints);
+        let write = move || {
+            log_dir.write_checkpoints(&checkpoints)?;
+            disk_stamps::end_rejoin(&*disk, log_dir.path())
+        };
         let result = blocking(&*self.node.world.tasks, Pool::Flush, write).await;
         result.map_err(|source| OpenError::Io { path: self.log_dir.path().to_owned(), source })?;
         Ok(())

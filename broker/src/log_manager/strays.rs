@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | Found at startup, and assigned to this broker | Its log is opened |
 //! | Found at startup, but unassigned or of an unknown topic | Moved aside |
+//! | A compacted log on an older copy of the disk, which another replica has | Moved aside: it may have missed tombstones |
 //! | A corrupt log that is replicated again | Moved aside |
 //!
 //! A directory is not deleted immediately just because its replica was reassigned while this broker
@@ -16,13 +17,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::TopicId;
-use engine::metadata::Image;
+use engine::metadata::{Image, Resource, Topic};
+use engine::{BrokerId, TopicId, TopicPartition};
 use storage::{Checkpoint, DiscoveredPartition, LogDir, RemovedStray};
 use world::sync::lock;
 use world::tasks::{Pool, blocking};
 
 use super::LogManager;
+use crate::metadata::State;
 
 /// How long a stray directory is kept, so that an administrator has time to notice missing data.
 const STRAY_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -31,13 +33,29 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Moves aside the directories found at startup that belong to no replica of this broker. Returns
 /// the checkpoints of the remaining logs.
-pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<Checkpoint> {
+pub(crate) async fn move_strays_aside(
+    logs: &LogManager,
+    state: &State,
+    is_rejoining: bool,
+) -> Vec<Checkpoint> {
+    let image = &state.image;
     let (log_dir, mut checkpoints, mut strays) = (logs.log_dir.clone(), Vec::new(), Vec::new());
     for discovered in log_dir.discovered_partitions() {
         let partition = &discovered.partition;
         let topic = image.topic_by_log_name(&partition.topic);
         let topic = topic.filter(|topic| discovered.may_belong_to(topic.id));
+        let is_compacted = |topic: &Arc<Topic>| {
+            let overrides = image.config(&Resource::Topic(Arc::clone(&topic.name)));
+            state.settings.topic_lenient(&overrides).cleanup_policy.compact
+        };
+        let is_outdated = is_rejoining
+            && topic.is_some_and(is_compacted)
+            && has_other_replica(image, partition, logs.node.id);
         match topic.and_then(|topic| topic.partition(partition.partition)) {
+            Some(_) if is_outdated => {
+                lock(&logs.outdated).insert(partition.clone());
+                strays.push(discovered.clone());
+            }
             Some(partition_state) if partition_state.replicas.contains(&logs.node.id) => {
                 checkpoints.extend(log_dir.stored_checkpoint(partition));
             }
@@ -50,6 +68,12 @@ pub(crate) async fn move_strays_aside(logs: &LogManager, image: &Image) -> Vec<C
     }
     *logs.unmoved_strays.lock().expect("the lock is not poisoned") = unmoved;
     checkpoints
+}
+
+/// Whether a broker other than `own_id` has all committed records of the partition with this log.
+pub(crate) fn has_other_replica(image: &Image, log: &TopicPartition, own_id: BrokerId) -> bool {
+    let partition = image.topic_by_log_name(&log.topic).and_then(|it| it.partition(log.partition));
+    partition.is_some_and(|it| it.isr.iter().chain(&it.elr).any(|id| *id != own_id))
 }
 
 /// Returns the directories that could not be moved. A move needs disk space for the records that only the journal has.

@@ -191,7 +191,7 @@ impl LogReader<'_> {
             for (result, id) in results[first_new..].iter_mut().zip(ids) {
                 let Some((tier, remote_request)) = result.remote_read.take() else { continue };
                 // A partition that has a turn must use it, or its downloads are wasted.
-                if downloads >= REMOTE_DOWNLOADS_MAX && !self.tiers.has_turn(id) {
+                if downloads >= REMOTE_DOWNLOADS_MAX && !self.tiers.reader.has_turn(id) {
                     continue;
                 }
                 let max_bytes = remote_request.max_bytes.min(budget);
@@ -202,8 +202,8 @@ impl LogReader<'_> {
                 let remote_request = ReadRequest { max_bytes, at_least_one, ..remote_request };
                 // An internal reader waits for the download. A Fetch may return while it is pending.
                 let remote_result = match self.reader {
-                    Reader::Loader { .. } => self.tiers.read(id, tier, remote_request).await,
-                    _ => self.tiers.fetch(id, tier, remote_request).await,
+                    Reader::Loader { .. } => self.tiers.reader.read(id, tier, remote_request).await,
+                    _ => self.tiers.reader.fetch(id, tier, remote_request).await,
                 };
                 result.set_remote_result(self.replicas, self.tiers, id, remote_result);
                 downloads += usize::from(result.pending_download.is_some());

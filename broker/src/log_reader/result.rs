@@ -253,7 +253,7 @@ impl LogReadResult {
             }
             Err(RemoteReadError::Segment(error)) => self.set_records(replicas, id, Err(error)),
             Err(error @ (RemoteReadError::Bucket(_) | RemoteReadError::TimedOut)) => {
-                tiers.report_missing(&error);
+                tiers.reader.report_missing(&error);
                 // The error may be transient, so the read is retried until the Fetch completes.
                 self.error = error.code().number();
                 self.is_transient = true;

@@ -56,6 +56,8 @@ pub(crate) struct Settings {
     pub(crate) delete_remote_data: bool,
     /// Whether the cluster is a read-only copy of another cluster's bucket.
     pub(crate) is_read_only: bool,
+    /// Whether it is that or a clone, and so uploads nothing.
+    pub(crate) only_reads_bucket: bool,
     pub(crate) mirror: MirrorRole,
     /// The last truncation that a mirror's repair has ordered.
     pub(crate) rewind: Option<engine::metadata::LogTruncation>,
@@ -101,7 +103,7 @@ impl Settings {
 
     /// Whether the leader uploads segments.
     pub(super) fn is_upload_enabled(&self) -> bool {
-        self.log.tiering.is_some_and(|tiering| tiering.copy_enabled) && !self.is_read_only
+        self.log.tiering.is_some_and(|tiering| tiering.copy_enabled) && !self.only_reads_bucket
     }
 
     /// Whether uploaded segments may be deleted early. Once uploads are disabled, the bucket's copy

@@ -71,6 +71,7 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
         copy_lag_max_ms: i64::MAX,
         delete_remote_data: false,
         is_read_only: false,
+        only_reads_bucket: false,
         mirror: super::MirrorRole::None,
         rewind: None,
         may_be_rewound: false,

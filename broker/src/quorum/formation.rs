@@ -13,6 +13,7 @@
 //! | Empty | One with data lists another disk, or none | Observe, and ask to be added (`voters`) |
 //! | Empty | One does not respond | Wait |
 //! | Any | A majority of the known voters lost their disks | None: commits may be lost, so an operator decides (`recover`) |
+//! | Any | A majority run on older copies of their disks | The same |
 //! | Has data | One has data of a newer lineage | Discard the metadata and rejoin |
 
 use std::cmp::Reverse;
@@ -44,6 +45,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// A voter's identity and status, exchanged during formation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
+    /// Zero if the disk is an older copy, which counts as a lost one.
     pub(super) directory: Uuid,
     /// The node's configured initial voters, as text.
     pub(super) voters: String,
@@ -86,6 +88,8 @@ enum FormationAction {
     Wait(String),
     /// The nodes in `lost`, a majority of those known to `surviving_node`, have lost their disks.
     MajorityLost { surviving_node: u64, lost: Vec<u64> },
+    /// A majority is lost, and these of its nodes run on older copies of their disks.
+    MajorityRestored { copies: Vec<u64> },
     /// All disks are empty, but a cluster with this ID has existed.
     AllDisksEmpty,
     /// This node's lineage is superseded: `successor` has data of a newer one.
@@ -126,6 +130,12 @@ fn decide_action(
         let is_lost =
             |(id, disk): &&(u64, Uuid)| disk_of(*id).is_some_and(|current| current != *disk);
         let lost: Vec<u64> = base.members.iter().filter(is_lost).map(|(id, _)| *id).collect();
+        let copies: Vec<u64> =
+            lost.iter().copied().filter(|id| disk_of(*id) == Some(Uuid::ZERO)).collect();
+        // No majority can form without them.
+        if !copies.is_empty() && lost.len() * 2 >= base.members.len() {
+            return FormationAction::MajorityRestored { copies };
+        }
         if lost.len() * 2 > base.members.len() {
             return FormationAction::MajorityLost { surviving_node, lost };
         }
@@ -181,7 +191,7 @@ const ALL_DISKS_EMPTY: &str = "the disks of all voters are empty, but klamm.form
 /// Returns the error and recovery hint for a lost majority. `dir` is the data directory, if the
 /// surviving node is this one.
 fn majority_lost_message(surviving_node: u64, lost: &[u64], dir: Option<&Path>) -> String {
-    let lost = lost.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+    let lost = join_ids(lost);
     let dir = dir.map_or("LOG_DIRS".to_owned(), |dir| dir.display().to_string());
     format!(
         "a majority of voters no longer have their original disks (nodes {lost}): committed \
@@ -189,6 +199,40 @@ fn majority_lost_message(surviving_node: u64, lost: &[u64], dir: Option<&Path>) 
          they are permanently lost, stop node {surviving_node}, run `klamm cluster recover --data-dir \
          {dir}` there, and start it again"
     )
+}
+
+/// The error for a clone that has no copy of the original's metadata.
+const NOTHING_TO_CLONE: &str = "klamm.clone.of is set, but the voter with the lowest id has an empty disk; hint: \
+                                start it from a snapshot of the original's node with that id";
+
+fn majority_restored_message(copies: &[u64]) -> String {
+    format!(
+        "a majority of voters no longer have their current disks, and nodes {} run on older copies, \
+         such as snapshots: no requests are served; hint: to continue from the snapshots, stop all \
+         nodes, run `klamm cluster recover --from-snapshot --data-dir LOG_DIRS` on the voter with the \
+         newest disk, and start them again",
+        join_ids(copies)
+    )
+}
+
+/// Describes why the voters that have data elect no leader.
+fn no_leader_reason(local_id: u64, local: &Hello, peers: &BTreeMap<u64, Option<Hello>>) -> String {
+    let all = || peers.iter().map(|(id, it)| (*id, it.as_ref())).chain([(local_id, Some(local))]);
+    let ids = |matches: fn(Option<&Hello>) -> bool| -> Vec<u64> {
+        all().filter(|(_, hello)| matches(*hello)).map(|(id, _)| id).collect()
+    };
+    let silent = ids(|hello| hello.is_none());
+    let copies = ids(|hello| hello.is_some_and(|it| it.directory == Uuid::ZERO));
+    let reasons =
+        [(silent, "no response from voters"), (copies, "an older copy of the disk on voters")];
+    let reasons = reasons.iter().filter(|(ids, _)| !ids.is_empty());
+    let reasons: Vec<String> =
+        reasons.map(|(ids, text)| format!("{text} {}", join_ids(ids))).collect();
+    if reasons.is_empty() { "the voters are electing one".to_owned() } else { reasons.join("; ") }
+}
+
+fn join_ids(ids: &[u64]) -> String {
+    ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Rate-limits the warnings that are logged while there is no leader.
@@ -201,14 +245,18 @@ struct WarningLimiter {
 impl WarningLimiter {
     /// Logs why there is no leader, if that persists. A short wait is normal while other nodes
     /// start.
-    fn warn(&mut self, now: Duration, reason: &str) {
+    fn warn(&mut self, now: Duration, BlockedReason { reason, is_lost }: &BlockedReason) {
         let since = *self.since.get_or_insert(now);
         let is_due = self
             .last
             .as_ref()
             .is_none_or(|(at, last_reason)| *last_reason != *reason || now >= *at + WARN_INTERVAL);
         if now >= since + WARN_DELAY && is_due {
-            tracing::warn!("not voting yet: {reason}");
+            if *is_lost {
+                tracing::error!("not voting yet: {reason}");
+            } else {
+                tracing::warn!("not voting yet: {reason}");
+            }
             self.last = Some((now, reason.to_owned()));
         }
     }
@@ -230,11 +278,15 @@ pub(super) async fn form(core: Core) {
             }
         } else {
             let blocked = poll_voters(&core, &peers).await;
-            if let Some(BlockedReason { reason: blocked, is_lost }) = blocked {
-                warnings.warn(clock.tick(), &blocked);
-                if is_lost {
+            if let Some(blocked) = blocked {
+                core.no_leader_reason.replace(blocked.reason.clone());
+                // A starting node logs what it waits for.
+                if blocked.is_lost || core.identity.disk.has_joined() || core.leader().is_some() {
+                    warnings.warn(clock.tick(), &blocked);
+                }
+                if blocked.is_lost {
                     is_blocked = true;
-                    core.not_ready.set(blocked);
+                    core.not_ready.set(blocked.reason);
                 }
             }
         }
@@ -261,9 +313,13 @@ async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<Blocked
         (*id, response.ok())
     }));
     let responses = responses.await.into_iter().collect();
-    let may_initialize = core.publisher.latest().settings.broker.formation == "initial";
-    match decide_action(local_id, &hello(core), &responses, may_initialize) {
+    let state = core.publisher.latest();
+    let is_clone = state.settings.broker.clone_of.is_some();
+    let may_initialize = state.settings.broker.formation == "initial" && !is_clone;
+    let local = hello(core);
+    match decide_action(local_id, &local, &responses, may_initialize) {
         FormationAction::Continue => {
+            core.no_leader_reason.replace(no_leader_reason(local_id, &local, &responses));
             if is_only_voter(core) {
                 // No other node will start an election.
                 drop(core.raft.trigger().elect(true).await);
@@ -273,7 +329,14 @@ async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<Blocked
         FormationAction::Rejoin { successor } => core.lineage_store.mark_superseded(successor),
         FormationAction::Wait(reason) => return Some(BlockedReason { reason, is_lost: false }),
         FormationAction::AllDisksEmpty => {
-            return Some(BlockedReason { reason: ALL_DISKS_EMPTY.to_owned(), is_lost: true });
+            let reason = if is_clone { NOTHING_TO_CLONE } else { ALL_DISKS_EMPTY };
+            return Some(BlockedReason { reason: reason.to_owned(), is_lost: true });
+        }
+        FormationAction::MajorityRestored { copies } => {
+            return Some(BlockedReason {
+                reason: majority_restored_message(&copies),
+                is_lost: true,
+            });
         }
         FormationAction::MajorityLost { surviving_node, lost } => {
             let dir = core.lineage_store.data_dir().filter(|_| surviving_node == local_id);
@@ -302,7 +365,11 @@ pub(super) fn hello(core: &Core) -> Hello {
     let metrics = metrics.borrow_watched();
     let members = metrics.membership_config.nodes();
     Hello {
-        directory: core.identity.directory,
+        directory: if core.identity.disk.is_older_copy() {
+            Uuid::ZERO
+        } else {
+            core.identity.directory
+        },
         voters: core.voters_text(),
         is_empty: core.log.is_empty(),
         members: members.map(|(id, voter)| (*id, voter.directory)).collect(),
@@ -406,6 +473,20 @@ mod tests {
         let text = majority_lost_message(1, &[2, 3], Some(Path::new("/data")));
         assert!(text.contains("`klamm cluster recover --data-dir /data`"), "{text}");
         assert!(text.contains("(nodes 2, 3)") && text.contains("stop node 1"), "{text}");
+    }
+
+    #[test]
+    fn older_copies_count_as_lost_disks() {
+        let copy = |id| Hello { directory: Uuid::ZERO, ..with_data(id) };
+        let restored = |copies: &[u64]| FormationAction::MajorityRestored { copies: copies.into() };
+        assert_eq!(action_for(3, &with_data(3), [Some(copy(1)), Some(copy(2))]), restored(&[1, 2]));
+        assert_eq!(action_for(1, &copy(1), [Some(empty(9)), Some(with_data(3))]), restored(&[1]));
+        assert_eq!(action_for(1, &copy(1), [Some(with_data(2)), None]), FormationAction::Continue);
+        let peers = BTreeMap::from([(2, Some(with_data(2))), (3, None)]);
+        assert_eq!(
+            super::no_leader_reason(1, &copy(1), &peers),
+            "no response from voters 3; an older copy of the disk on voters 1"
+        );
     }
 
     /// Returns the status of node 3 after a recovery that made it the only voter.

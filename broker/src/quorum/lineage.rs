@@ -111,34 +111,40 @@ pub(super) fn mark_recovering(disk: &dyn Disk, dir: &Path, in_progress: bool) ->
     disk.sync_dir(dir)
 }
 
-/// Prepares `dir` before it is opened: rejects an interrupted recovery, and moves the files of a
-/// superseded lineage aside.
-pub(super) fn prepare(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
-    let recovering = dir.join(RECOVERING_MARKER);
-    if disk.exists(&recovering) {
-        return Err(StoreError::RecoveryInterrupted { path: dir.to_owned() });
+/// Rejects the files of an interrupted recovery.
+pub(super) fn check_recovery_finished(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+    match disk.exists(&dir.join(RECOVERING_MARKER)) {
+        true => Err(StoreError::RecoveryInterrupted { path: dir.to_owned() }),
+        false => Ok(()),
     }
-    let superseded = dir.join(SUPERSEDED_MARKER);
-    if !disk.exists(&superseded) {
+}
+
+/// Whether the files in `dir` predate a recovery, and must be discarded before they are opened.
+pub(crate) fn is_superseded(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.exists(&dir.join(SUPERSEDED_MARKER))
+}
+
+/// Moves the quorum's files in `dir` aside, so that the node fetches the metadata again.
+pub(crate) fn discard_metadata(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    if !disk.exists(dir) {
         return Ok(());
     }
-    let set_aside = || {
-        for kind in FileKind::ALL {
-            let path = dir.join(kind.name());
-            if disk.exists(&path) {
-                disk.rename(&path, &dir.join(format!("{}.over", kind.name())))?;
-            }
+    for kind in FileKind::ALL {
+        let path = dir.join(kind.name());
+        if disk.exists(&path) {
+            disk.rename(&path, &dir.join(format!("{}.over", kind.name())))?;
         }
+    }
+    disk.sync_dir(dir)?;
+    end_superseded(disk, dir)
+}
+
+/// Removes the marker of a superseded lineage, if there is one.
+pub(super) fn end_superseded(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    if is_superseded(disk, dir) {
+        disk.remove_file(&dir.join(SUPERSEDED_MARKER))?;
         disk.sync_dir(dir)?;
-        disk.remove_file(&superseded)?;
-        disk.sync_dir(dir)
-    };
-    set_aside().map_err(|source| StoreError::Io { path: dir.to_owned(), source })?;
-    tracing::warn!(
-        folder = %dir.display(),
-        "the quorum was recovered on another node; moved this node's metadata aside to fetch it \
-         again"
-    );
+    }
     Ok(())
 }
 

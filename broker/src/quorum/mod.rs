@@ -21,12 +21,14 @@
 //! | `disk_writer`, `synced` | Writes on a full disk; the synced index marker |
 //! | `transport`, `serve` | Outgoing and incoming Raft messages |
 //! | `formation` | Forming a new quorum |
-//! | `lineage`, `recover` | Manual recovery after a majority of voters is lost |
+//! | `lineage`, `recover` | Manual recovery after a majority of voters is lost, or from snapshots |
+//! | `copies` | Recognizing a copy of a disk |
 //! | `voters` | Adding and removing voters |
 //! | `observer` | Following the metadata without a vote |
 //! | `leadership` | Tracking the active controller |
 
 mod codec;
+mod copies;
 mod disk_writer;
 mod format;
 mod formation;
@@ -49,7 +51,7 @@ mod log_store_test;
 #[cfg(test)]
 mod state_machine_test;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
@@ -79,7 +81,8 @@ use self::transport::{RaftNetwork, broker_id_of, raft_id, transfer_time};
 
 pub(crate) use self::format::StoreError;
 pub(crate) use self::leadership::{Leadership, Progress, VoterProgress};
-pub use self::recover::{RecoverError, Recovery, RecoveryInfo};
+pub(crate) use self::lineage::{discard_metadata, is_superseded};
+pub use self::recover::{RecoverError, Recovery, RecoveryInfo, RecoveryKind};
 pub(crate) use self::serve::QuorumRef;
 pub(crate) use self::transport::Identity;
 pub(crate) use self::voters::{VoterChange, VoterError};
@@ -143,6 +146,8 @@ struct Core {
     lineage_store: Rc<LineageStore>,
     /// Reports a lost quorum through the readiness check.
     not_ready: NotReadyReason,
+    /// What this node knows about the reason, while there is no leader.
+    no_leader_reason: Rc<RefCell<String>>,
     /// When this node last heard from a leader.
     last_leader_contact_at: Rc<Cell<Option<Duration>>>,
     /// The leader that other nodes report, while this node has no contact with one.
@@ -191,13 +196,22 @@ impl Core {
         }
     }
 
+    /// Whether this node has applied the first entry of the current term, and so all earlier ones.
+    fn is_caught_up(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.last_applied.is_some_and(|last| last.leader_id.term == metrics.current_term)
+    }
+
+    fn registered_address(&self, id: u64) -> Option<(String, u16)> {
+        let state = self.publisher.latest();
+        let listener = state.image.broker(broker_id_of(id))?.listeners.first()?;
+        Some((listener.host.clone(), listener.port))
+    }
+
     /// Returns a node's registered address, or else its configured one.
     fn address_of(&self, id: u64) -> Option<(String, u16)> {
-        let state = self.publisher.latest();
-        let registered = state.image.broker(broker_id_of(id));
-        let registered = registered.and_then(|broker| broker.listeners.first());
-        let registered = registered.map(|listener| (listener.host.clone(), listener.port));
-        registered.or_else(|| self.voters.get(&id).cloned())
+        self.registered_address(id).or_else(|| self.voters.get(&id).cloned())
     }
 
     /// Triggers a snapshot after each downgrade of the metadata version, so that an older build can
@@ -282,7 +296,7 @@ impl Quorum {
         publisher: Publisher,
         supervisor: &TaskSupervisor,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
-        lineage::prepare(&*world.disk, dir)?;
+        lineage::check_recovery_finished(&*world.disk, dir)?;
         let lineage_store = Rc::new(LineageStore::open(world.clone(), dir)?);
         let (node, id) = (identity.node, identity.id());
         let voters = Rc::new(voters(&publisher.latest().settings.broker, node));
@@ -313,10 +327,13 @@ impl Quorum {
             publisher,
             lineage_store,
             not_ready: NotReadyReason::default(),
+            no_leader_reason: Rc::default(),
             last_leader_contact_at: Rc::default(),
             observed_leader: Rc::default(),
             leadership_changed: Rc::default(),
         };
+        let unknown = format!("no voter in {} reports one", core.voters_text());
+        core.no_leader_reason.replace(unknown);
         let leaderships = leadership::watch(&core);
         if is_voter {
             Core::spawn(formation::form(core.clone()));

@@ -1,5 +1,6 @@
-//! Recovers the quorum from one stopped voter after a majority of the voters' disks is permanently
-//! lost. Only an operator starts this (`klamm cluster recover`), never a broker.
+//! Recovers the quorum from one stopped voter: after a majority of the voters' disks is permanently
+//! lost, or from snapshots. Only an administrator asks for this, with `klamm cluster recover` or
+//! `klamm.clone.of`.
 //!
 //! The node becomes the only voter, in a later term and a new history of the metadata log, called a
 //! lineage (`lineage.rs`). Its whole log is applied, including entries not known to be committed,
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use config::{Properties, Settings};
 use engine::BrokerId;
+use engine::metadata::Record;
 use openraft::EntryPayload;
 use wire::Uuid;
 use world::{Disk, OpenMode, World};
@@ -24,6 +26,7 @@ use super::proposal::{Entry, LogId, Membership, StoredMembership, Vote, Voter};
 use super::state_machine::Meta;
 use super::transport::{broker_id_of, raft_id};
 use crate::data_dir::{DataDir, DataDirError};
+use crate::disk_stamps;
 use crate::metadata::{RecordsError, State, decode_records};
 
 /// The error of a quorum recovery.
@@ -61,6 +64,15 @@ impl From<RecordsError> for RecoverError {
     fn from(error: RecordsError) -> Self {
         Self::Store(error.to_string())
     }
+}
+
+/// What has happened to the cluster's disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecoveryKind {
+    /// The other voters have lost theirs.
+    LostMajority,
+    /// Any of them may be an older copy, so each partition continues from its best log.
+    Snapshots,
 }
 
 /// A summary of a stopped broker's metadata.
@@ -117,6 +129,10 @@ impl Recovery {
     /// Fails if the directory is in use, is corrupt or has no metadata.
     pub fn open(world: &World, path: &Path) -> Result<Self, RecoverError> {
         let (data_dir, node) = DataDir::open_existing(world, path)?;
+        Self::read(world, data_dir, node)
+    }
+
+    fn read(world: &World, data_dir: DataDir, node: BrokerId) -> Result<Self, RecoverError> {
         let dir = data_dir.metadata_dir();
         let disk = &*world.disk;
         let lineage = lineage::read(disk, &dir)?;
@@ -162,17 +178,46 @@ impl Recovery {
     ///
     /// # Errors
     /// Fails on a disk error. The broker then refuses to start, and the recovery can be run again.
-    pub fn execute(mut self) -> Result<(), RecoverError> {
-        let dir = self.data_dir.metadata_dir();
+    pub fn execute(mut self, kind: RecoveryKind) -> Result<(), RecoverError> {
+        let id = self.new_id();
+        let controller = self.state.controller();
+        let records = match kind {
+            RecoveryKind::LostMajority => {
+                let voters = self.info.voters.iter().map(|id| BrokerId(*id));
+                let lost_voters: Vec<BrokerId> = voters.filter(|id| *id != self.node).collect();
+                controller.incarnations().quorum_recovery_records(&lost_voters, id)
+            }
+            RecoveryKind::Snapshots => {
+                controller.incarnations().snapshot_recovery_records(self.node, id)
+            }
+        };
+        self.start_lineage(id, &records)
+    }
+
+    /// Makes the metadata in `data_dir` that of a clone, whose only voter is `node` at `address`.
+    pub(crate) fn make_clone(
+        world: &World,
+        data_dir: DataDir,
+        (node, address): (BrokerId, String),
+        cluster_id: &str,
+    ) -> Result<DataDir, RecoverError> {
+        let mut recovery = Self::read(world, data_dir, node)?;
+        recovery.voter.address = address;
+        let records = recovery.state.controller().incarnations().clone_records(node, cluster_id);
+        recovery.start_lineage(recovery.new_id(), &records)?;
+        Ok(recovery.data_dir)
+    }
+
+    fn new_id(&self) -> Uuid {
         let mut id = Uuid::ZERO;
         self.world.rng.fill("recovery", &mut id.0);
+        id
+    }
+
+    fn start_lineage(&mut self, id: Uuid, records: &[Record]) -> Result<(), RecoverError> {
+        let dir = self.data_dir.metadata_dir();
         let lineage = Lineage { recoveries: self.lineage.recoveries + 1, id };
-        let state = &self.state;
-        let controller = state.controller();
-        let voters = self.info.voters.iter().map(|id| BrokerId(*id));
-        let lost_voters: Vec<BrokerId> = voters.filter(|id| *id != self.node).collect();
-        let records = controller.incarnations().quorum_recovery_records(&lost_voters, id);
-        self.state.apply(&records, self.node);
+        self.state.apply(records, self.node);
         assert!(
             self.state.version < lineage.first_version(),
             "the new lineage starts above all earlier versions"
@@ -207,6 +252,9 @@ impl Recovery {
         disk.write_atomic(&path(FileKind::Vote), &seal(FileKind::Vote, &vote.to_bytes()))?;
         disk.write_atomic(&path(FileKind::Snapshot), &seal(FileKind::Snapshot, &snapshot))?;
         disk.write_atomic(&path(FileKind::Log), &log_header(Some(self.last)))?;
+        disk_stamps::accept_as_is(disk, &self.data_dir.path)?;
+        disk_stamps::end_rejoin(disk, &self.data_dir.path)?;
+        lineage::end_superseded(disk, dir)?;
         lineage::mark_recovering(disk, dir, false)
     }
 }

@@ -17,12 +17,13 @@ use super::lineage::{Lineage, Relation};
 use super::messages::{AppendResponse, Candidacy, last_log_id};
 use super::proposal::{Types, Vote};
 use super::state_machine::{Meta, Snapshot};
-use super::transport::{MessageKind, PeerError, STALE_LINEAGE, raft_id};
+use super::transport::{Address, MessageKind, PeerError, STALE_LINEAGE, raft_id};
 use super::voters::{self, VoterChange, VoterError};
-use super::{Core, Quorum};
+use super::{Core, Quorum, copies};
 
 enum Message {
     Peer(QuorumMessageRequest, oneshot::Sender<QuorumMessageResponse>),
+    CheckDisk(Option<Address>, oneshot::Sender<()>),
     Progress(oneshot::Sender<Progress>),
     Change(VoterChange, oneshot::Sender<Result<(), VoterError>>),
     TransferLeadership(oneshot::Sender<()>),
@@ -44,6 +45,12 @@ impl QuorumRef {
         let _ = self.messages.send(Message::Peer(request, reply_tx));
         let stopping = |_| error_response(ErrorCode::BrokerNotAvailable, "the broker is stopping");
         reply_rx.await.unwrap_or_else(stopping)
+    }
+
+    /// Completes when there is a leader and nothing shows that this node's disk is a copy, or the
+    /// quorum has stopped. A copy stops the node.
+    pub(crate) async fn check_disk(&self, advertised: Option<Address>) {
+        self.send_and_wait(|reply_tx| Message::CheckDisk(advertised, reply_tx)).await;
     }
 
     /// Returns the voters' replication progress, or `None` if the quorum has stopped on this node.
@@ -98,6 +105,13 @@ pub(super) fn start(quorum: Quorum) -> QuorumRef {
                     Core::spawn_request(async move {
                         // The caller may have dropped the receiver.
                         let _ = reply_tx.send(handle_request(&core, request).await);
+                    });
+                }
+                Message::CheckDisk(advertised, reply_tx) => {
+                    let core = quorum.core.clone();
+                    Core::spawn(async move {
+                        copies::check(&core, advertised).await;
+                        let _ = reply_tx.send(());
                     });
                 }
                 Message::Progress(reply_tx) => {
@@ -164,6 +178,17 @@ async fn handle_request(core: &Core, request: QuorumMessageRequest) -> QuorumMes
             format!("cluster id mismatch: this node belongs to cluster {}", identity.cluster_id);
         return error_response(ErrorCode::InconsistentClusterId, &reason);
     }
+    let sender = BrokerId(request.from);
+    let stamps = identity.disk.receive(&request.unknown);
+    let mut response = handle_own_cluster(core, request).await;
+    if let Some(stamps) = stamps {
+        identity.disk.for_response(sender, &stamps).add_to(&mut response.unknown);
+    }
+    response
+}
+
+async fn handle_own_cluster(core: &Core, request: QuorumMessageRequest) -> QuorumMessageResponse {
+    let identity = &core.identity;
     let Some(kind) = MessageKind::from_number(request.kind) else {
         return error_response(ErrorCode::InvalidRequest, "unknown message type");
     };
@@ -175,6 +200,9 @@ async fn handle_request(core: &Core, request: QuorumMessageRequest) -> QuorumMes
         && let Err(rejection) = check_lineage(core, &request).await
     {
         return rejection;
+    }
+    if kind != MessageKind::Hello && core.identity.disk.is_older_copy() {
+        return error_response(ErrorCode::InvalidVoterKey, &PeerError::OlderCopy.to_string());
     }
     match dispatch(core, kind, request.body).await {
         Ok(body) => QuorumMessageResponse { body: body.into(), ..Default::default() },

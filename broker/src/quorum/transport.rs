@@ -1,7 +1,8 @@
 //! Sends Raft messages between voters, as the private Kafka request `QuorumMessage`.
 //!
 //! A message names the cluster and the directory ID of its recipient. A node whose disk was
-//! replaced rejects messages for its old identity, so it cannot vote twice.
+//! replaced rejects messages for its old identity, so it cannot vote twice. A message also carries
+//! the stamps that reveal an older copy of a disk (`copies.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use wire::private::stamps::Stamps;
 use wire::{ErrorCode, QuorumMessageRequest, Str, Uuid};
 use world::World;
 use world::clock::LocalFuture;
@@ -29,6 +31,8 @@ use super::lineage::LineageStore;
 use super::messages::{AppendResponse, Candidacy};
 use super::proposal::{Types, Vote, Voter};
 use super::state_machine::Snapshot;
+use crate::disk_stamps::DiskStamps;
+use crate::lifecycle::StartupWait;
 use crate::peer::{PeerConnector, Purpose};
 
 /// The base timeout for appending entries.
@@ -48,6 +52,9 @@ const ELECTION_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The error code for a sender whose lineage (the last quorum recovery that its log descends from)
 /// is older than the recipient's.
 pub(super) const STALE_LINEAGE: ErrorCode = ErrorCode::StaleControllerEpoch;
+
+/// A host and a port.
+pub(super) type Address = (String, u16);
 
 /// The message type. The discriminant is the request's `MessageKind` field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,11 +78,13 @@ impl MessageKind {
 }
 
 /// This node's identity in the quorum.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Identity {
     pub(crate) cluster_id: Arc<str>,
     pub(crate) node: BrokerId,
     pub(crate) directory: Uuid,
+    pub(crate) disk: Arc<DiskStamps>,
+    pub(crate) startup_wait: StartupWait,
 }
 
 impl Identity {
@@ -115,6 +124,8 @@ pub(super) enum PeerError {
     Rejected(Str),
     #[error("this node's metadata predates a quorum recovery")]
     StaleLineage,
+    #[error("this node's disk is an older copy")]
+    OlderCopy,
     #[error("invalid response: {0}")]
     Malformed(#[from] MalformedData),
 }
@@ -154,6 +165,15 @@ impl RaftNetwork {
         }))
     }
 
+    /// Returns a client that can greet node `target` at `address`.
+    pub(super) fn peer_at(&self, target: u64, address: Address) -> Peer {
+        self.client(target, Uuid::ZERO, Link::new(Some(address)))
+    }
+
+    fn client(&self, target: u64, directory: Uuid, link: Rc<Link>) -> Peer {
+        Peer { network: self.clone(), target, directory, link, acknowledged: None }
+    }
+
     /// Returns a client for node `target` with the ID `directory`, which is zero if unknown. The
     /// configured address takes precedence over `address`.
     pub(super) fn peer(&self, target: u64, directory: Uuid, address: &str) -> Peer {
@@ -162,8 +182,7 @@ impl RaftNetwork {
             let (host, port) = address.rsplit_once(':')?;
             Some((host.to_owned(), port.parse().ok()?))
         };
-        let link = Link::new(configured.or_else(parse_address));
-        Peer { network: self.clone(), target, directory, link }
+        self.client(target, directory, Link::new(configured.or_else(parse_address)))
     }
 }
 
@@ -196,6 +215,8 @@ pub(super) struct Peer {
     target: u64,
     directory: Uuid,
     link: Rc<Link>,
+    /// The index of the last entry that the voter has told this client that it has synced.
+    acknowledged: Option<u64>,
 }
 
 impl Peer {
@@ -209,7 +230,7 @@ impl Peer {
         let link = existing.unwrap_or_else(|| Link::new(address.clone()));
         link.used_at.set(now);
         links.insert(self.target, Rc::clone(&link));
-        Self { network: self.network.clone(), target: self.target, directory: self.directory, link }
+        self.network.client(self.target, self.directory, link)
     }
 
     /// Sends a request and waits for the response, for `timeout` plus the transfer time.
@@ -219,11 +240,32 @@ impl Peer {
         message: &Req,
         timeout: Duration,
     ) -> Result<Resp, PeerError> {
+        Ok(self.exchange(kind, message, timeout).await?.0)
+    }
+
+    /// Asks for the node's identity and status, and returns them with the stamps of its response.
+    pub(super) async fn hello<Resp: Codec>(
+        &self,
+        timeout: Duration,
+    ) -> Result<(Resp, Option<Stamps>), PeerError> {
+        self.exchange(MessageKind::Hello, &(), timeout).await
+    }
+
+    async fn exchange<Req: Codec, Resp: Codec>(
+        &self,
+        kind: MessageKind,
+        message: &Req,
+        timeout: Duration,
+    ) -> Result<(Resp, Option<Stamps>), PeerError> {
         let Transport { world, identity, lineage_store, .. } = &*self.network.0;
+        let is_barred = || kind != MessageKind::Hello && identity.disk.is_older_copy();
+        if is_barred() {
+            return Err(PeerError::OlderCopy);
+        }
         let lineage = lineage_store.current();
         let body = message.to_bytes();
         let timeout = timeout + transfer_time(body.len());
-        let request = QuorumMessageRequest {
+        let mut request = QuorumMessageRequest {
             cluster_id: Str::from(&*identity.cluster_id),
             from: identity.node.0,
             from_directory: identity.directory,
@@ -234,6 +276,7 @@ impl Peer {
             body: body.into(),
             ..Default::default()
         };
+        identity.disk.for_request(broker_id_of(self.target)).add_to(&mut request.unknown);
         // Use a longer timeout on the connection, because a timeout there would close it.
         let connection_timeout = timeout + UNRESPONSIVE_TIMEOUT;
         let exchange =
@@ -241,8 +284,10 @@ impl Peer {
         let response =
             world.clock.timeout(timeout, exchange).await.unwrap_or(Err(PeerError::TimedOut))?;
         self.link.waiting_since.set(None);
+        let stamps = identity.disk.receive(&response.unknown);
         match response.error_code {
-            0 => Ok(Resp::from_bytes(response.body)?),
+            0 if is_barred() => Err(PeerError::OlderCopy),
+            0 => Ok((Resp::from_bytes(response.body)?, stamps)),
             code if code == STALE_LINEAGE.number() => {
                 // The response refers to the lineage that this node had when it sent the request.
                 if lineage_store.current() == lineage {
@@ -308,6 +353,18 @@ impl RaftNetworkV2<Types> for Peer {
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let timeout = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
         let response: AppendResponse = self.call_raft(MessageKind::Append, &rpc, timeout).await?;
+        let previous = rpc.prev_log_id.map(|it| it.index);
+        match (response, rpc.entries.last()) {
+            (AppendResponse::Success, Some(last)) => self.acknowledged = Some(last.log_id.index),
+            // A copy that is too recent for its stamp to show it. openraft would never resend these entries.
+            (AppendResponse::Conflict, _)
+                if previous.is_some() && previous <= self.acknowledged =>
+            {
+                let disk = &self.network.0.identity.disk;
+                disk.remember_loss(broker_id_of(self.target), self.directory);
+            }
+            _ => {}
+        }
         let result = response.into_result(&rpc);
         result.map_err(|error| RPCError::Unreachable(Unreachable::from_string(error)))
     }

@@ -89,7 +89,7 @@ impl ReplicaManager {
         let mut settings = |id| self.partition_settings_cached(state, id, &mut config_cache);
         // A change of the broker settings or of the tiering mode affects every partition.
         let tiering_mode =
-            |it: &State| (it.image.is_read_only_copy(), it.image.check_tiered_storage().is_ok());
+            |it: &State| (it.image.only_reads_bucket(), it.image.check_tiered_storage().is_ok());
         if state.settings != previous.settings || tiering_mode(state) != tiering_mode(previous) {
             for partition in self.open_partitions() {
                 let id = partition.borrow().id();

@@ -16,6 +16,7 @@ use storage::{
     Checkpoint, DiscoveredPartition, FlushError, FlushJob, FlushReceipt, OpenError, PartitionLog,
     RecoveryReport, RemoveJob,
 };
+use world::sync::lock;
 use world::tasks::{Pool, blocking};
 
 use super::ReplicaManager;
@@ -70,6 +71,7 @@ impl ReplicaManager {
             .log_dir
             .discovered_partitions()
             .iter()
+            .filter(|entry| !lock(&self.logs.outdated).contains(&entry.partition))
             .filter_map(|entry| {
                 let topic = state.image.topic_by_log_name(&entry.partition.topic)?;
                 topic.partition(entry.partition.partition)?;

@@ -51,6 +51,9 @@ impl ReplicaManager {
             cache.0.get_or_insert_with(|| (id.topic, resolve_topic_config(state, topic)));
         let mut log = log_config(topic_config, &state.settings.broker, id);
         log.undeleted_at_ms = topic.history.as_ref().and_then(|history| history.returned_at_ms);
+        if let Some(tiering) = log.tiering.as_mut().filter(|_| state.image.is_clone()) {
+            tiering.copy_enabled = false;
+        }
         if topic.is_deleted() {
             log.retention_ms = None;
             log.retention_bytes = None;
@@ -76,6 +79,7 @@ impl ReplicaManager {
                 == ReplicaSelector::RackAware,
             replicates_via_bucket: topic_config.replication_path == "bucket"
                 && state.settings.broker.tier_bucket.is_some()
+                && !state.image.is_clone()
                 && !is_internal(&topic.name)
                 && partition.replicas.iter().any(|id| self.node.is_in_other_rack(state, *id)),
             broker_id: self.node.id,
@@ -90,6 +94,7 @@ impl ReplicaManager {
             delete_remote_data: !topic_config.remote_storage_enable
                 && topic_config.remote_log_delete_on_disable,
             is_read_only: state.image.is_read_only_copy(),
+            only_reads_bucket: state.image.only_reads_bucket(),
             mirror: MirrorRole::of(topic, &state.image),
             may_be_rewound: topic.may_be_rewound(id.index),
             rewind: topic

@@ -49,7 +49,10 @@ pub(super) async fn fill_in(
     if downloads.is_empty() {
         return;
     }
-    let Ok(parts) = tiers.download_from_leader(&downloads, shared_bytes_max).await else { return };
+    let Ok(parts) = tiers.replication.download_from_leader(&downloads, shared_bytes_max).await
+    else {
+        return;
+    };
     let mut parts = parts.into_iter();
     for topic in &mut response.responses {
         for data in &mut topic.partitions {

@@ -318,7 +318,8 @@ impl Fetcher {
         let share = response_share(replicas.logs.follower_budget, leaders * replicas.router.len());
         let update = session.update(params);
         // Naming its rack is how a follower asks for object ranges instead of records.
-        let accepts_downloads = self.key.via_bucket && self.remote_log.tiers.accepts_downloads();
+        let accepts_downloads =
+            self.key.via_bucket && self.remote_log.tiers.replication.accepts_downloads();
         let rack = state
             .image
             .broker(replicas.node.id)

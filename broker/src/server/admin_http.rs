@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONNECTION, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use hyper_util::service::TowerToHyperService;
@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use world::Clock;
 
 use crate::exporter::{self, Exporter};
-use crate::lifecycle::Phase;
+use crate::lifecycle::{Phase, StartupWait};
 use crate::readiness::Readiness;
 
 /// Serves the HTTP endpoints until its task is dropped.
@@ -45,6 +45,21 @@ pub(crate) async fn serve_fenced(listener: Box<dyn world::Listener>, clock: &Arc
         .route("/readyz", get(move || async move { (StatusCode::SERVICE_UNAVAILABLE, fenced) }))
         .route("/startupz", get(|| async { "started\n" }))
         .route("/metrics", get(|| async { ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], "") }));
+    http1::probes::serve(listener, TowerToHyperService::new(router), Arc::clone(clock)).await;
+}
+
+/// Serves probes until its task is dropped, for a broker whose components do not exist yet.
+pub(super) async fn serve_starting(
+    listener: Box<dyn world::Listener>,
+    wait: StartupWait,
+    clock: &Arc<dyn Clock>,
+) {
+    // The next request must reach the server that replaces this one.
+    let reply = |status: StatusCode, text: String| (status, [(CONNECTION, "close")], text);
+    let waiting = move || reply(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", wait.describe()));
+    let router = Router::new()
+        .route("/livez", get(move || async move { reply(StatusCode::OK, "ok\n".to_owned()) }))
+        .fallback(move || std::future::ready(waiting()));
     http1::probes::serve(listener, TowerToHyperService::new(router), Arc::clone(clock)).await;
 }
 

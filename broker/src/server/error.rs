@@ -50,6 +50,12 @@ pub enum StartError {
          the same id (22 characters of URL-safe base64) on all nodes"
     )]
     ClusterId,
+    /// A clone is configured with the ID of its original.
+    #[error("klamm.cluster.id equals klamm.clone.of; hint: give the clone a new cluster id")]
+    CloneId,
+    /// The data directory is a copy from which this broker must not run.
+    #[error("{0}")]
+    Copy(String),
     /// The broker epoch cannot be stored.
     #[error("cannot persist the broker epoch: {0}")]
     BrokerEpoch(io::Error),

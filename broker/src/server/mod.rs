@@ -11,11 +11,13 @@ mod default_retention;
 mod disconnects;
 mod error;
 mod listeners;
+mod open_disk;
 mod registry_http;
 mod socket_server;
 mod startup;
 
 pub use self::error::StartError;
+pub use self::open_disk::rejoins_at_next_start;
 
 use std::io;
 use std::net::SocketAddr;
@@ -140,10 +142,11 @@ impl Broker {
     }
 }
 
-/// Completes with the reason when the disk fails, for either the logs or the metadata, or an essential task panics.
+/// Completes with the reason when the disk fails or turns out to be a copy, or an essential task panics.
 fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
     let (leaderships, failure) = (logs.node.leaderships(), logs.disk_failure.clone());
     let supervisor = logs.node.supervisor.clone();
+    let refused = logs.node.disk.refused();
     let logs = Arc::downgrade(logs);
     async move {
         tokio::select! {
@@ -157,6 +160,7 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
                 }
                 format!("this broker's disk has failed: {reason}")
             }
+            reason = refused => reason,
             task = supervisor.failed() => panic_reason(task),
         }
     }

@@ -5,13 +5,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{BrokerConfig, Restore, Settings};
+use config::Settings;
 use engine::BrokerId;
-use storage::LogDir;
-use wire::Uuid;
 use world::{Bucket, TaskSupervisor, World};
 
-use super::listeners::{advertised, bind, bind_http, check_controller_is_local};
+use super::listeners::{advertised, bind, bind_http};
+use super::open_disk::{self, OpenDisk};
 use super::registry_http::Port;
 use super::socket_server::{SocketServer, accept_on};
 use super::{RunningBroker, STARTUP_POLL_INTERVAL, StartError, admin_http, disconnects, failed};
@@ -21,11 +20,10 @@ use crate::controller_client::{
     BrokerLifecycle, ControllerChannel, RegistrationInfo, register, release_lease_when_in_sync,
     run_heartbeats,
 };
-use crate::data_dir::DataDir;
 use crate::exporter::{Exporter, GroupLagCache, run_lag_monitor};
 use crate::health::{ClusterClock, Health};
-use crate::lifecycle::Lifecycle;
-use crate::log_manager::{LogManager, journal};
+use crate::lifecycle::{Lifecycle, QUIET_TIME, StartupWait};
+use crate::log_manager::{LogManager, journal, strays};
 use crate::memory::{MemoryBudget, Share};
 use crate::metadata::{AppliedMetadataOffset, Publisher, State};
 use crate::metrics::Metrics;
@@ -34,16 +32,19 @@ use crate::peer::PeerConnector;
 use crate::quorum::{Identity, Quorum, QuorumRef};
 use crate::readiness::Readiness;
 use crate::registry::{self, Registry, RegistryTasks};
-use crate::replica_manager::Checkpoints;
+use crate::replica_manager::{Checkpoints, ReplicaManager};
+use crate::router::Router;
 use crate::security::Security;
 use crate::shard::{
     PendingShard, Routers, Shard, ShardBuilder, inboxes, load_shards, start_shards,
 };
 use crate::tier::TieredStorage;
-use crate::{previous_broker_epoch, replication, tier, watchdog};
+use crate::{disk_stamps, previous_broker_epoch, replication, tier, watchdog};
 
 /// How often checkpoint files are written.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a start waits for the bucket to show whether the disk is a copy. A later answer still stops the broker.
+const BUCKET_CHECK_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn start_broker(
     world: World,
@@ -53,16 +54,100 @@ pub(super) async fn start_broker(
 ) -> Result<RunningBroker, StartError> {
     let clock = Arc::new(ClusterClock::new(Arc::clone(&world.clock)));
     let world = World { clock: Arc::<ClusterClock>::clone(&clock), ..world };
-    let broker = settings.broker.clone();
-    let security = Arc::new(Security::load(&world, &settings)?);
+    let wait = StartupWait::new(world.clock.tick());
+    let start = Start { world, clock: Arc::clone(&clock), settings, wait: wait.clone() };
+    tokio::select! {
+        biased;
+        result = run(start, bucket, lock_timeout) => result,
+        never = wait.log(&*clock) => match never {},
+    }
+}
 
-    let data_dir = acquire_data_dir(&world, &broker, bucket.as_deref(), lock_timeout).await?;
-    let log_dir = LogDir::open(Arc::clone(&world.disk), &data_dir.path)?;
-    let journal_damage = journal::check_replay(&log_dir);
-    let previous = previous_broker_epoch::read(&*world.disk, &data_dir.path, log_dir.was_clean());
-    let incarnation = previous.incarnation.unwrap_or_else(|| new_incarnation_id(&world));
-    previous_broker_epoch::write_pending(&*world.disk, &data_dir.path, previous.epoch, incarnation)
-        .map_err(StartError::BrokerEpoch)?;
+/// What every step of the startup needs.
+struct Start {
+    world: World,
+    clock: Arc<ClusterClock>,
+    settings: Settings,
+    wait: StartupWait,
+}
+
+impl Start {
+    /// Opens the data directory. If that takes long, probes learn why.
+    async fn open_disk(
+        &self,
+        bucket: Option<&dyn Bucket>,
+        lock_timeout: Duration,
+    ) -> Result<OpenDisk, StartError> {
+        let Self { world, settings, wait, .. } = self;
+        let serve_probes = async {
+            world.clock.sleep(QUIET_TIME).await;
+            // A process that still holds the directory also holds the port.
+            if let Ok(Some(listener)) = bind_http(world, &settings.broker) {
+                admin_http::serve_starting(listener, wait.clone(), &world.clock).await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            disk = open_disk::open(world, &settings.broker, bucket, lock_timeout, wait) => disk,
+            never = serve_probes => never,
+        }
+    }
+
+    /// Opens the metadata log, which provides the node's view of the cluster.
+    async fn open_quorum(
+        self,
+        disk: &OpenDisk,
+        shard_count: usize,
+        security: Arc<Security>,
+    ) -> Result<(Arc<Node>, Quorum, QuorumRef), StartError> {
+        let Self { world, clock, settings, wait } = self;
+        wait.set("the disk to read the cluster metadata");
+        let id = BrokerId(settings.broker.node_id);
+        let cluster_id: Arc<str> = disk.data_dir.cluster_id.as_str().into();
+        let (publisher, states, recent) = Publisher::new(State::new(&settings));
+        let identity = Identity {
+            cluster_id: Arc::clone(&cluster_id),
+            node: id,
+            directory: disk.data_dir.directory,
+            disk: Arc::clone(&disk.stamps),
+            startup_wait: wait.clone(),
+        };
+        let supervisor = TaskSupervisor::new(&world);
+        let peers = PeerConnector::new(world.clone(), id, Arc::clone(&security));
+        let dir = disk.data_dir.metadata_dir();
+        let (quorum, quorum_ref) =
+            Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, &supervisor)
+                .await?;
+        let (leaderships, applied) =
+            (quorum.leaderships(), AppliedMetadataOffset::new(shard_count));
+        let node = Node {
+            world,
+            id,
+            cluster_id,
+            lifecycle: Lifecycle::new(quorum.not_ready(), wait),
+            supervisor,
+            health: Health::new(clock, shard_count),
+            disk: Arc::clone(&disk.stamps),
+            peers,
+            security,
+            states,
+            leaderships,
+            applied,
+            recent,
+        };
+        Ok((Arc::new(node), quorum, quorum_ref))
+    }
+}
+
+async fn run(
+    start: Start,
+    bucket: Option<Arc<dyn Bucket>>,
+    lock_timeout: Duration,
+) -> Result<RunningBroker, StartError> {
+    let (world, broker) = (start.world.clone(), start.settings.broker.clone());
+    let security = Arc::new(Security::load(&world, &start.settings)?);
+    let disk = start.open_disk(bucket.as_deref(), lock_timeout).await?;
     let listeners = bind(&world, &broker)?;
     let http = bind_http(&world, &broker)?;
     let registry_port = Port::bind(&world, &security, &broker)?;
@@ -71,13 +156,13 @@ pub(super) async fn start_broker(
         Ok(0) | Err(_) => world.tasks.cores().div_ceil(2),
         Ok(count) => count,
     };
-    let (node, quorum, quorum_ref) =
-        open_quorum(world, clock, &settings, &data_dir, shard_count, security).await?;
+    let (node, quorum, quorum_ref) = start.open_quorum(&disk, shard_count, security).await?;
+    let OpenDisk { data_dir, log_dir, journal_damage, previous_epoch, incarnation, .. } = disk;
     node.security.start_reloading(&node.supervisor);
     super::authentication::watch_credentials(&node);
     let world = &node.world;
     let (tiers, executor) =
-        TieredStorage::new(world, &data_dir.path, log_dir.clone(), bucket, &broker);
+        TieredStorage::new(world, Some(Arc::clone(&node)), log_dir.clone(), bucket, &broker);
     // The control thread counts its requests like one more shard.
     let metrics = Arc::new(Metrics::new(shard_count + 1, &broker, &*world.clock));
     let logs =
@@ -127,7 +212,7 @@ pub(super) async fn start_broker(
         directory: data_dir.directory,
         listeners: advertised(world, &broker, &listeners),
         rack: broker.broker_rack.clone(),
-        previous_epoch: previous.epoch,
+        previous_epoch,
     };
     start_listeners(listeners, &builder, &server);
     tokio::select! {
@@ -151,68 +236,6 @@ pub(super) async fn start_broker(
         shards,
         replicas,
     })
-}
-
-/// Determines the cluster id and locks the data directory.
-async fn acquire_data_dir(
-    world: &World,
-    broker: &BrokerConfig,
-    bucket: Option<&dyn Bucket>,
-    lock_timeout: Duration,
-) -> Result<DataDir, StartError> {
-    let path = Path::new(&broker.log_dir);
-    check_controller_is_local(world, broker)?;
-    let is_other_node = |voter: &config::QuorumVoter| voter.id != broker.node_id;
-    if broker.controller_quorum_voters.iter().any(is_other_node)
-        && broker.cluster_id.is_none()
-        && broker.tier_restore == Restore::Disabled
-    {
-        return Err(StartError::ClusterId);
-    }
-    let mut cluster_id = broker.cluster_id.clone();
-    if broker.tier_restore != Restore::Disabled && cluster_id.is_none() {
-        let restored_id = tier::cluster_id_to_restore(world, path, bucket).await;
-        cluster_id = restored_id.map_err(StartError::Bucket)?;
-    }
-    Ok(DataDir::acquire(world, path, BrokerId(broker.node_id), cluster_id.as_deref(), lock_timeout)
-        .await?)
-}
-
-/// Opens the metadata log, which provides the node's view of the cluster.
-async fn open_quorum(
-    world: World,
-    clock: Arc<ClusterClock>,
-    settings: &Settings,
-    data_dir: &DataDir,
-    shard_count: usize,
-    security: Arc<Security>,
-) -> Result<(Arc<Node>, Quorum, QuorumRef), StartError> {
-    let id = BrokerId(settings.broker.node_id);
-    let cluster_id: Arc<str> = data_dir.cluster_id.as_str().into();
-    let (publisher, states, recent) = Publisher::new(State::new(settings));
-    let identity =
-        Identity { cluster_id: Arc::clone(&cluster_id), node: id, directory: data_dir.directory };
-    let supervisor = TaskSupervisor::new(&world);
-    let peers = PeerConnector::new(world.clone(), id, Arc::clone(&security));
-    let dir = data_dir.metadata_dir();
-    let (quorum, quorum_ref) =
-        Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, &supervisor).await?;
-    let (leaderships, applied) = (quorum.leaderships(), AppliedMetadataOffset::new(shard_count));
-    let node = Node {
-        world,
-        id,
-        cluster_id,
-        lifecycle: Lifecycle::new(quorum.not_ready()),
-        supervisor,
-        health: Health::new(clock, shard_count),
-        peers,
-        security,
-        states,
-        leaderships,
-        applied,
-        recent,
-    };
-    Ok((Arc::new(node), quorum, quorum_ref))
 }
 
 /// Runs the schema registry on the last shard. On the control thread, its TLS handshakes would delay heartbeats.
@@ -290,13 +313,6 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
     supervisor.spawn_restarting("group-lag", exporter, async |it| run_lag_monitor(it).await);
 }
 
-/// Returns a random ID that distinguishes this process from others of the same broker.
-fn new_incarnation_id(world: &World) -> Uuid {
-    let mut bytes = [0; 16];
-    world.rng.fill("incarnation", &mut bytes);
-    Uuid(bytes)
-}
-
 /// Registers the broker, opens the logs of its replicas, and waits until it is unfenced.
 async fn join_cluster(
     builder: &ShardBuilder,
@@ -309,21 +325,45 @@ async fn join_cluster(
         membership: broker_lifecycle,
         controller,
         checkpoints,
+        tiers,
         routers: Routers { replicas, .. },
         ..
     } = builder;
     let node = &logs.node;
     let channel = ControllerChannel::new(controller);
     let epoch = register(broker_lifecycle, &channel, &registration).await;
+    let wait = &node.lifecycle.startup_wait;
+    wait.set("the metadata that has this node's registration");
     // The state that contains the registration also contains every topic that this broker can have
     // logs of.
     let state = wait_until_registered(node, epoch).await;
-    logs.prepare(&state).await?;
-    super::default_retention::check(node, &state, data_dir)?;
-    load_shards(&state, pending_shards).await.ok_or(StartError::Shard)?;
+    // The quorum's messages may have shown meanwhile that the disk is a copy.
+    if node.disk.is_older_copy() {
+        channel.check_disk(registration.listeners.first()).await;
+    }
+    wait.set(format!("{} logs to load", logs.log_dir.discovered_partitions().len()));
+    let load = async {
+        logs.prepare(&state).await?;
+        super::default_retention::check(node, &state, data_dir)?;
+        load_shards(&state, pending_shards).await.ok_or(StartError::Shard)
+    };
+    let check_bucket = node.world.clock.timeout(BUCKET_CHECK_WAIT, tiers.owner.check_disk(node));
+    tokio::join!(biased; load, check_bucket).0?;
+    if let Some(reason) = node.disk.refusal() {
+        return Err(StartError::Copy(reason));
+    }
+    check_file_copy(logs, &state, replicas).await?;
+    wait.set("the controller to take note of the damaged logs");
     replication::resign_at_startup(broker_lifecycle, replicas, &channel).await;
+    wait.set("the disk to open the journal");
     previous_broker_epoch::write_registered(&*node.world.disk, data_dir, epoch)
         .map_err(StartError::BrokerEpoch)?;
+    node.disk.join(epoch);
+    if let Err(error) = node.disk.advance().await
+        && !world::disk::is_full(&error)
+    {
+        logs.disk_failure.report(&format!("cannot write {}: {error}", disk_stamps::FILE));
+    }
     logs.log_dir.record_boot_id();
     logs.log_dir.clear_damage_markers();
     node.supervisor.spawn_essential("journal", journal::start(Arc::clone(logs)).await);
@@ -339,8 +379,36 @@ async fn join_cluster(
         logs.disk_failure.clone(),
     );
     node.supervisor.spawn_essential("heartbeats", heartbeats);
+    wait.set("the controller to unfence this node");
     wait_until_unfenced(broker_lifecycle).await;
     Ok(())
+}
+
+/// Refuses a directory that was copied file by file from a running broker, if that has damaged a log
+/// which no other replica can replace.
+async fn check_file_copy(
+    logs: &LogManager,
+    state: &State,
+    replicas: &Router<ReplicaManager>,
+) -> Result<(), StartError> {
+    let node = &logs.node;
+    if !node.disk.is_file_copy() || logs.log_dir.was_clean() {
+        return Ok(());
+    }
+    let mut damaged = Vec::new();
+    for index in 0..replicas.len() {
+        damaged
+            .extend(replicas.shard(index).call(|it| it.offline_logs()).await.unwrap_or_default());
+    }
+    damaged.retain(|name| !strays::has_other_replica(&state.image, name, node.id));
+    let Some(first) = damaged.iter().min() else { return Ok(()) };
+    Err(StartError::Copy(format!(
+        "{dir} was copied file by file while its broker ran, so {} of its logs do not match their \
+         checkpoints, including {first}; hint: run `klamm repair log {dir}` to keep the records that \
+         the copy has; take backups as volume snapshots, or from a stopped broker",
+        damaged.len(),
+        dir = logs.log_dir.path().display(),
+    )))
 }
 
 /// Returns the first state in which this broker is registered with `epoch`.
@@ -369,14 +437,24 @@ async fn wait_until_unfenced(broker_lifecycle: &BrokerLifecycle) {
 
 /// Starts serving clients once the group coordinators of this broker have loaded.
 async fn start_serving(builder: ShardBuilder) {
+    let node = &builder.logs.node;
+    tokio::select! {
+        biased;
+        () = wait_until_loaded(&builder) => {}
+        never = node.lifecycle.startup_wait.log(&*node.world.clock) => match never {},
+    }
+    registry::warn_if_disabled(&node.state());
+    node.lifecycle.set_ready();
+    release_lease_when_in_sync(&builder.membership, &ControllerChannel::new(&builder.controller))
+        .await;
+}
+
+async fn wait_until_loaded(builder: &ShardBuilder) {
     let ShardBuilder {
-        logs,
-        membership: broker_lifecycle,
-        controller,
-        routers: Routers { shards, .. },
-        ..
+        logs, membership: broker_lifecycle, routers: Routers { shards, .. }, ..
     } = builder;
     let node = &logs.node;
+    node.lifecycle.startup_wait.set("the shards to apply the metadata that unfences this node");
     // The heartbeat response can arrive before the metadata that unfences this broker and makes it a leader.
     let is_image_stale = || {
         broker_lifecycle.status().borrow().is_unfenced
@@ -386,6 +464,7 @@ async fn start_serving(builder: ShardBuilder) {
         node.world.clock.sleep(STARTUP_POLL_INTERVAL).await;
     }
     node.applied.wait_for(node.state().version).await;
+    node.lifecycle.startup_wait.set("its consumer groups to load");
     for index in 0..shards.len() {
         let is_loaded = |shard: &Rc<Shard>| shard.groups.is_loaded();
         while shards.shard(index).call(is_loaded).await == Some(false)
@@ -394,9 +473,6 @@ async fn start_serving(builder: ShardBuilder) {
             node.world.clock.sleep(STARTUP_POLL_INTERVAL).await;
         }
     }
-    registry::warn_if_disabled(&node.state());
-    node.lifecycle.set_ready();
-    release_lease_when_in_sync(&broker_lifecycle, &ControllerChannel::new(&controller)).await;
 }
 
 async fn run_periodic_checkpoints(logs: Arc<LogManager>, checkpoints: Arc<Checkpoints>) {

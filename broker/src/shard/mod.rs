@@ -231,7 +231,7 @@ impl PartitionListener for Shard {
 
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
         self.groups.topics_deleted(topics);
-        self.remote_log.tiers.evict_topics(topics.iter().map(|(_, id)| *id));
+        self.remote_log.tiers.reader.evict_topics(topics.iter().map(|(_, id)| *id));
     }
 
     fn on_settings(&self, broker: &BrokerConfig) {
@@ -244,6 +244,6 @@ impl PartitionListener for Shard {
 
     fn has_bucket_lost(&self, id: PartitionId, offsets: Range<Offset>) -> LocalFuture<bool> {
         let tiers = Arc::clone(&self.remote_log.tiers);
-        Box::pin(async move { tiers.first_lost_offset(id, offsets).await.is_some() })
+        Box::pin(async move { tiers.auditor.first_to_keep(id, offsets).await.is_some() })
     }
 }

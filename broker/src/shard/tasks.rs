@@ -54,11 +54,11 @@ fn spawn_for_broker(shard: &Shard) {
     let supervisor = &replicas.node.supervisor;
     let context = || (Rc::clone(replicas), Arc::clone(&remote_log.tiers));
     supervisor.spawn_restarting("transfer-pacing", context(), async |(replicas, tiers)| {
-        tier::pace(tiers, &replicas.logs).await;
+        tier::pace(&tiers.transfers, &replicas.logs).await;
     });
     if remote_log.tiers.is_enabled() {
         supervisor.spawn_restarting("repair-requests", Rc::clone(remote_log), async |it| {
-            tier::request_repairs(it).await;
+            tier::request_repairs(&it.replicas, &it.tiers.auditor).await;
         });
         supervisor.spawn_restarting("staging", context(), async |(replicas, tiers)| {
             staging::run(replicas, tiers).await;

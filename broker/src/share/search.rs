@@ -33,7 +33,7 @@ impl SharePartitions {
                 local_start: offsets.local_start,
             };
             if let Some(found) =
-                self.tiers.search(id, remote).await.map_err(|error| error.code())?
+                self.tiers.reader.search(id, remote).await.map_err(|error| error.code())?
             {
                 return Ok(Some(found.offset));
             }

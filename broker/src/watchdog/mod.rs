@@ -4,17 +4,14 @@
 
 mod peers;
 
-use std::io::{self, IoSlice};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::health::{CLOCK_TOLERANCE_MS, Waits};
 use world::disk::is_full;
-use world::tasks::blocking;
-use world::{Disk, OpenMode, Pool};
 
 use crate::controller_client::BrokerLifecycle;
+use crate::disk_stamps;
 use crate::log_manager::LogManager;
 use crate::node::Node;
 use crate::replica_manager::ReplicaManager;
@@ -24,10 +21,6 @@ use crate::router::Router;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node warns that it does not know the cluster's time.
 const UNKNOWN_TIME_WARNING: Duration = Duration::from_secs(300);
-/// The file in the data directory that the disk's probe overwrites. Its content has no meaning.
-const PROBE_FILE: &str = "disk-probe";
-/// Only whole pages leave the page cache.
-const PAGE_BYTES_MAX: u64 = 64 << 10;
 
 /// Starts the probes. Call it once the logs are open, because loading them keeps disk and shards busy.
 pub(crate) fn spawn(
@@ -76,37 +69,21 @@ fn end_wait(membership: &BrokerLifecycle, waits: &mut Waits) {
     if membership.has_controller_contact(now) { waits.end(now) } else { waits.cancel() }
 }
 
-/// Makes the smallest write that needs the device, as a commit does, and reads it back. A single
-/// node is spared that, because no other could take over.
+/// Advances the disk's stamp, which needs the device as a commit does. A single node is spared
+/// that, because no other could take over.
 async fn probe_disk(membership: &BrokerLifecycle, logs: &LogManager) {
     let node = &logs.node;
     if node.state().image.brokers().count() < 2 || node.lifecycle.is_stopping() {
         return;
     }
-    let (disk, path) = (Arc::clone(&node.world.disk), logs.log_dir.path().join(PROBE_FILE));
-    let now = node.now();
-    node.health.disk().begin(now.tick);
-    // This pool's jobs are short, so the probe does not wait behind bulk work.
-    let write = move || write_probe(&*disk, &path, now.wall_ms);
-    let result = blocking(&*node.world.tasks, Pool::Journal, write).await;
+    node.health.disk().begin(node.world.clock.tick());
+    let result = node.disk.advance().await;
     end_wait(membership, &mut node.health.disk());
     if let Err(error) = result
         && !is_full(&error)
     {
-        logs.disk_failure.report(&format!("cannot write {PROBE_FILE}: {error}"));
+        logs.disk_failure.report(&format!("cannot write {}: {error}", disk_stamps::FILE));
     }
-}
-
-fn write_probe(disk: &dyn Disk, path: &Path, wall_ms: i64) -> io::Result<()> {
-    let file = disk.open(path, OpenMode::Create)?;
-    file.write_all_at(&[IoSlice::new(&wall_ms.to_be_bytes())], 0)?;
-    file.sync_data()?;
-    file.drop_cached(0, PAGE_BYTES_MAX);
-    if !file.is_resident(0, 1) {
-        // Only the time counts. Reads of records report their own errors.
-        let _ = file.read_at(&mut [0], 0);
-    }
-    Ok(())
 }
 
 /// Logs when the machine's clock begins or ceases to disagree with the cluster's.

@@ -3,6 +3,8 @@
 //! A probe is a FetchMetadata request that has nothing to fetch. Every release answers it, and the
 //! peer's control thread does so without its disk or shards. After any failure with that peer, the
 //! probe is thorough: it uses a new connection, and needs more than one packet in each direction.
+//!
+//! The response has the stamp of the peer's disk, which this node remembers (ADR 0053).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,11 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::connection::Connection;
 use engine::BrokerId;
+use wire::private::stamps::Stamps;
 use wire::{FetchMetadataRequest, Str, Tag, TaggedFields};
 use world::tasks::TaskGuard;
 
 use super::end_wait;
 use crate::controller_client::BrokerLifecycle;
+use crate::disk_stamps::CopyError;
 use crate::node::Node;
 use crate::peer::{Link, Purpose};
 
@@ -38,6 +42,7 @@ pub(super) async fn probe_all(membership: &Arc<BrokerLifecycle>) {
         let process = |id, epoch| state.image.broker(id).filter(|it| it.epoch == epoch);
         probers.retain(|(id, epoch), _| process(*id, *epoch).is_some_and(|it| !it.fenced));
         node.peers.reachability.retain(|id, epoch| process(id, epoch).is_some());
+        node.disk.retain_peers(|id| state.image.broker(id).is_some());
         for (id, peer) in state.image.brokers().filter(|(id, _)| *id != node.id) {
             if !peer.fenced {
                 probers
@@ -140,10 +145,22 @@ impl Prober {
         if is_thorough {
             request.unknown.add(Tag::Padding, Bytes::from_static(&PADDING));
         }
+        node.disk.for_request(self.id).add_to(&mut request.unknown);
         let response = connection.send_with_version(&request, 0, TIMEOUT).await;
-        match response.map_err(|it| it.to_string())?.error_code {
-            0 => self.connection = Some(connection),
-            code => return Err(format!("it responded with error code {code}")),
+        let response = response.map_err(|it| it.to_string())?;
+        if response.error_code != 0 {
+            return Err(format!("it responded with error code {}", response.error_code));
+        }
+        self.connection = Some(connection);
+        if let Some(Stamps { own: Some(stamp), is_behind, .. }) = Stamps::of(&response.unknown) {
+            match node.leadership().leader {
+                Some(leader) if is_behind && leader == self.id => {
+                    node.disk.refuse(CopyError::AheadOfCluster(leader)).await;
+                }
+                // It may become the leader. A leader with a current disk has admitted it otherwise.
+                None if is_behind => {}
+                _ => node.disk.remember(self.id, stamp),
+            }
         }
         Ok(())
     }

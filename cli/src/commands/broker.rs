@@ -1,7 +1,9 @@
 //! `klamm broker`: runs one broker, configured by a properties file, the environment and the
 //! command line.
 
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use broker::Broker;
@@ -64,6 +66,7 @@ fn start_failure(error: StartError) -> Failure {
         | StartError::Metadata(_)
         | StartError::Logs(_)
         | StartError::BrokerEpoch(_)
+        | StartError::Copy(_)
         | StartError::Shard => Failure::of_kind(Kind::BrokerFailed, error),
         StartError::Bucket(_)
         | StartError::Listen { .. }
@@ -71,6 +74,7 @@ fn start_failure(error: StartError) -> Failure {
         | StartError::Security(_)
         | StartError::NotAnAddress(_)
         | StartError::ClusterId
+        | StartError::CloneId
         | StartError::ShorterRetention { .. } => Failure::new(error),
     }
 }
@@ -86,6 +90,29 @@ fn serve(args: &BrokerArgs) -> Result<(), Failure> {
     if is_fenced {
         return stay_fenced(args, &variables, &world, settings);
     }
+    let dir = PathBuf::from(&settings.broker.log_dir);
+    let rejoins = || broker::rejoins_at_next_start(&*world.disk, &dir);
+    let was_rejoining = rejoins();
+    let result = run_until_stopped(&world, settings);
+    match &result {
+        Err(failure) if !was_rejoining && rejoins() => {
+            tracing::warn!("restarting: {}", failure.message());
+            tracing::error!(error = %restart(), "cannot restart");
+        }
+        Ok(()) | Err(_) => {}
+    }
+    result
+}
+
+/// Replaces this process with a new one that has the same arguments. Returns only if that fails.
+fn restart() -> std::io::Error {
+    match std::env::current_exe() {
+        Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
+        Err(error) => error,
+    }
+}
+
+fn run_until_stopped(world: &World, settings: Settings) -> Result<(), Failure> {
     session::run(async move {
         // One signal listener covers both startup and serving, so that no signal is lost between
         // them.
@@ -97,7 +124,7 @@ fn serve(args: &BrokerArgs) -> Result<(), Failure> {
                 logging::announce("stopped during startup");
                 return Ok(());
             }
-            launched = session::launch_broker(&world, settings) => launched.map_err(start_failure)?,
+            launched = session::launch_broker(world, settings) => launched.map_err(start_failure)?,
         };
         let announce_addresses = async {
             running.wait_until_serving().await;

@@ -16,11 +16,12 @@ pub enum BucketError {
     /// The precondition of a conditional write failed.
     #[error("object exists or has changed: {0}")]
     Conflict(String),
-    /// A transient error, which the caller may retry. A write may or may not have taken effect.
+    /// An outage or a rejected login, which says nothing about the objects. The caller may retry. A
+    /// write may or may not have taken effect.
     #[error("bucket unavailable: {0}")]
     Unavailable(String),
-    /// An error that needs an administrator, such as a missing bucket, wrong credentials or a
-    /// missing permission. The message gives the cause and a hint.
+    /// An error that needs an administrator, such as a missing bucket or a missing permission.
+    /// The message gives the cause and a hint.
     #[error("{0}")]
     Refused(String),
 }

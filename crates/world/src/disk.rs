@@ -85,12 +85,19 @@ pub trait Disk: Send + Sync {
     /// Takes an exclusive lock on the file at `path`, until the guard is dropped or the process
     /// exits. Fails with `ErrorKind::WouldBlock` if the lock is already held.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>>;
-    /// Returns the ID of the current boot, within which unsynced writes to the volume of `path`
-    /// stay readable. It is the same after a process crash and different after a power loss.
+    /// Returns an ID for the time within which unsynced writes to the directory `path` stay
+    /// readable. It is the same after a process crash. It differs after a power loss, after the
+    /// volume was mounted again, and for a copy of the directory.
     ///
     /// Returns `None` if it is unknown, and for a network volume, which can lose writes while this
     /// machine stays up.
     fn boot_id(&self, path: &Path) -> Option<String>;
+
+    /// Returns an ID that a copy of the file or directory does not have, unless the whole volume was
+    /// copied. Some file systems change it at each mount.
+    fn file_id(&self, _path: &Path) -> Option<u64> {
+        None
+    }
 
     /// Whether [`File::write_direct`] bypasses the page cache on the volume that holds `path`.
     fn supports_direct_writes(&self, _path: &Path) -> bool {

@@ -385,7 +385,7 @@ fn hang_disk(fixture: &mut Fixture) -> Result<()> {
 }
 
 fn hang_disk_probe(fixture: &mut Fixture) -> Result<()> {
-    delay_flushes(fixture, &fixture.cluster.disk(1).join("disk-probe"))
+    delay_flushes(fixture, &fixture.cluster.disk(1).join("disk-history"))
 }
 
 /// Makes each flush of a file of the first broker take an hour.

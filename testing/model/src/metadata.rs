@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use config::Settings;
 use engine::metadata::{
-    Broker, Controller, Decision, Image, METADATA_VERSION, Partition, PendingIsrRemoval, Record,
-    Registration, SupportedFeature,
+    Broker, Controller, Decision, Image, METADATA_VERSION, Partition, PendingIsrRemoval,
+    Predecessor, Record, Registration, SupportedFeature,
 };
 use engine::{BrokerId, TopicId};
 
@@ -200,7 +200,7 @@ fn registration(node: &Node, incarnation: i64) -> Registration {
         rack: None,
         features: SupportedFeature::for_this_build(),
         previous_epoch: node.disk.previous_broker_epoch,
-        predecessor_is_alive: false,
+        predecessor: Predecessor::Gone,
         is_controller_only: false,
     }
 }

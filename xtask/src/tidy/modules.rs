@@ -12,6 +12,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["security"],
     &[
         "data_dir",
+        "disk_stamps",
         "errors",
         "health",
         "ids",

@@ -7,7 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::BrokerId;
 use wire::fetch_metadata::response::MetadataEntry;
+use wire::private::stamps::Stamps;
 use wire::{ErrorCode, FetchMetadataRequest, FetchMetadataResponse, Tag};
 use world::Pool;
 use world::tasks::blocking;
@@ -42,6 +44,9 @@ pub(crate) async fn handle(
     };
     if let Some(padding) = request.unknown.get(Tag::Padding) {
         response.unknown.add(Tag::Padding, padding.clone());
+    }
+    if let Some(stamps) = Stamps::of(&request.unknown) {
+        node.disk.for_response(BrokerId(request.broker_id), &stamps).add_to(&mut response.unknown);
     }
     if state.version <= known_version {
         return response;

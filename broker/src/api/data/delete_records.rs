@@ -42,7 +42,7 @@ pub(crate) async fn handle(
                     let id = PartitionId { topic: topic.id, index };
                     // Nothing else gets readers and coordinators past a lost segment. Schema IDs would be reused.
                     let skips_damage = &*topic.name != SCHEMA_REGISTRY
-                        && ctx.tiers().has_damage_before(id, partition.offset);
+                        && ctx.tiers().damage.ends_at(id, partition.offset);
                     let rejection = check_deletable(&state, topic).filter(|_| !skips_damage);
                     if rejection.is_none() {
                         requests.push((id, partition.offset));

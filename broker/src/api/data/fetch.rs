@@ -146,7 +146,7 @@ async fn fetch(
         LogReader { replicas: ctx.replicas(), tiers: ctx.tiers(), reader: &params.reader };
     let mut unchanged = Vec::new();
     loop {
-        let uploaded = params.is_cross_rack.then(|| ctx.tiers().next_upload());
+        let uploaded = params.is_cross_rack.then(|| ctx.tiers().replication.next_upload());
         let (reads, mut results) = resolve(ctx, params, &plan);
         let to_read = reuse_results(&reads, std::mem::take(&mut unchanged), &mut results);
         let bytes_needed =

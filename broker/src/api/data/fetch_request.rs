@@ -76,7 +76,7 @@ pub(super) fn read_request(
                 epoch: request.replica_epoch,
                 dirty_partitions: session_changes(),
                 cross_rack: is_cross_rack.then(|| match accepts_downloads {
-                    true => ctx.tiers().check_staging(),
+                    true => ctx.tiers().replication.check_staging(),
                     false => Err(Fallback::Download),
                 }),
             },

@@ -283,8 +283,8 @@ async fn complete_lookup(
         } => (id, search, remote_query, visible_end, is_end_current, absent_timestamp),
     };
     let remote_match = match remote_query {
-        Some(query) => ctx.tiers().search(id, query).await.map_err(|error| {
-            ctx.tiers().report_missing(&error);
+        Some(query) => ctx.tiers().reader.search(id, query).await.map_err(|error| {
+            ctx.tiers().reader.report_missing(&error);
             tracing::debug!(%error, "offset lookup by timestamp failed in remote storage");
             error.code()
         })?,

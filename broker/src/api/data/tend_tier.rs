@@ -71,10 +71,10 @@ async fn run(
         }
         TierOperation::CleanPurgedTopics => clean_purged_topics(ctx).await?.into(),
         TierOperation::BucketError => LastError(ctx.tiers().last_error()).into(),
-        TierOperation::CacheError => LastError(ctx.tiers().disk_cache_error()).into(),
+        TierOperation::CacheError => LastError(ctx.tiers().reader.disk_cache_error()).into(),
         TierOperation::BrokerStatus => broker_status(ctx).await.into(),
         TierOperation::RestoreStatus => {
-            restore_status(ctx.tiers().restore_report(ctx.node())).into()
+            restore_status(ctx.tiers().backup.restore_report(ctx.node())).into()
         }
         TierOperation::CheckRestore => check_restore(ctx).await?.into(),
         TierOperation::UploadNow(partition, end) | TierOperation::UploadFirst(partition, end) => {
@@ -113,7 +113,7 @@ fn restore_status(report: Option<RestoreReport>) -> TierStatus {
 }
 
 async fn check_restore(ctx: &RequestContext) -> Result<TierStatus, OperationError> {
-    let report = ctx.tiers().check_restore(Arc::clone(&ctx.replicas().node)).await;
+    let report = ctx.tiers().backup.check_restore(Arc::clone(ctx.controller())).await;
     // A check that was not run must not look like a cluster with nothing to restore.
     if !ctx.node().leadership().is_active {
         return Err(ErrorCode::NotController.into());
@@ -138,8 +138,8 @@ async fn broker_status(ctx: &RequestContext) -> TierStatus {
         // A shard that has stopped makes the time unknown.
         until_ms = until_ms.min(of_shard.await);
     }
-    let damage = ctx.tiers().damage_summary();
-    TierStatus { damage, ..TierStatus::new(ctx.tiers().object_errors(), until_ms) }
+    let damage = ctx.tiers().damage.summary();
+    TierStatus { damage, ..TierStatus::new(ctx.tiers().requests.object_errors(), until_ms) }
 }
 
 async fn verify(
@@ -150,7 +150,7 @@ async fn verify(
     let Some(pointer) = manifest_pointer(ctx, id).await? else {
         return Ok(None);
     };
-    let Some(verified) = ctx.tiers().verify(id, pointer, from).await? else {
+    let Some(verified) = ctx.tiers().auditor.verify(id, pointer, from).await? else {
         return Ok(None);
     };
     let VerifyResult { end, bytes, damage } = verified;
@@ -178,7 +178,7 @@ async fn upload_now(
 }
 
 async fn probe_copies(ctx: &RequestContext, id: PartitionId) -> Result<(), OperationError> {
-    on_leader(ctx, id, move |shard, _| shard.remote_log.tiers.suspect_partition(id)).await
+    on_leader(ctx, id, move |shard, _| shard.remote_log.tiers.damage.suspect_partition(id)).await
 }
 
 async fn clean_orphans(ctx: &RequestContext, id: PartitionId) -> Result<Removed, OperationError> {
@@ -198,7 +198,12 @@ async fn clean_orphans(ctx: &RequestContext, id: PartitionId) -> Result<Removed,
 }
 
 async fn clean_purged_topics(ctx: &RequestContext) -> Result<Removed, OperationError> {
-    let count = ctx.tiers().collect_now(ctx.controller()).await.map_err(RemoteReadError::Bucket)?;
+    let count = ctx
+        .tiers()
+        .collector
+        .collect_now(ctx.controller())
+        .await
+        .map_err(RemoteReadError::Bucket)?;
     Ok(removed(count))
 }
 

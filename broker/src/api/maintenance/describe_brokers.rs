@@ -3,15 +3,16 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use engine::BrokerId;
 use engine::metadata::{
     Broker, BrokerLoad, Decision, Drain, DrainProgress, Resource, broker_loads,
 };
 use wire::describe_brokers::response::{DescribedBroker, SupportedFeature};
-use wire::{DescribeBrokersRequest, DescribeBrokersResponse, ErrorCode, Str};
+use wire::{DescribeBrokersRequest, DescribeBrokersResponse, ErrorCode, Message, Reader, Str, Tag};
 
 use super::super::context::{RequestContext, first_address};
-use super::super::{error_message, error_number};
+use super::super::{Body, error_message, error_number};
 use crate::controller::voters;
 use crate::errors::KafkaCode;
 
@@ -64,13 +65,29 @@ pub(crate) async fn handle(
     DescribeBrokersResponse { error_message: None, brokers, ..Default::default() }
 }
 
-/// Returns the response of a broker that is not ready.
-pub(in crate::api) fn not_ready_response(reason: &str) -> DescribeBrokersResponse {
-    DescribeBrokersResponse {
+/// Returns the response if only this broker knows it, so that the request is not forwarded: why it
+/// cannot serve, or what it waits for at startup.
+pub(in crate::api) fn own_state(
+    ctx: &RequestContext,
+    body: &Body,
+) -> Option<DescribeBrokersResponse> {
+    let lifecycle = &ctx.node().lifecycle;
+    let asks_for_wait = || {
+        let mut reader = Reader::new(Bytes::copy_from_slice(&body.frame[body.body_start..]));
+        let request = DescribeBrokersRequest::decode(&mut reader, ctx.version);
+        request.is_ok_and(|it| it.unknown.has(Tag::StartupWait))
+    };
+    let reason = match lifecycle.not_ready.get() {
+        Some(reason) => reason,
+        None if !asks_for_wait() => return None,
+        None if lifecycle.is_serving() => return Some(DescribeBrokersResponse::default()),
+        None => lifecycle.startup_wait.describe(),
+    };
+    Some(DescribeBrokersResponse {
         error_code: error_number(ErrorCode::BrokerNotAvailable),
         error_message: error_message(&reason),
         ..Default::default()
-    }
+    })
 }
 
 fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {

@@ -27,9 +27,11 @@ pub(crate) async fn handle(
         response.uploaded.clear();
     }
     response.uploaded.retain(|it| {
-        ctx.tiers().are_copies_reclaimable(PartitionId { topic: it.topic_id, index: it.index })
+        ctx.tiers()
+            .auditor
+            .are_copies_reclaimable(PartitionId { topic: it.topic_id, index: it.index })
     });
-    if ctx.tiers().check_staging() == Err(Fallback::Throttled) {
+    if ctx.tiers().replication.check_staging() == Err(Fallback::Throttled) {
         let state = ctx.state();
         for partitions in response.partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
             let topic = &*partitions[0].topic;
@@ -41,7 +43,7 @@ pub(crate) async fn handle(
             }
         }
     }
-    let ((writes, reads), metrics) = (ctx.tiers().billed_requests(), &ctx.logs().metrics);
+    let ((writes, reads), metrics) = (ctx.tiers().requests.billed_requests(), &ctx.logs().metrics);
     DescribeTrafficResponse {
         cross_rack_replication_bytes: metrics
             .sum(|shard| shard.cross_rack_replication_bytes.get())

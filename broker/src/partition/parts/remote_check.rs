@@ -38,7 +38,9 @@ impl RemoteCheck {
         // A replica that was neither in sync nor eligible was elected uncleanly.
         let was_candidate = |it: &Settings| it.partition_state.relies_on(*broker_id);
         let is_unclean = previous.is_some_and(|previous| !was_candidate(previous));
+        // A clone's logs are as old as its pointers, and it must start without the bucket.
         let may_differ = partition_state.isr == [*broker_id]
+            && (settings.is_read_only || !settings.only_reads_bucket)
             && (is_unclean || !is_known_to_match_remote(log, tier));
         may_differ
             || log.state().end() < tier.end
@@ -52,8 +54,8 @@ impl RemoteCheck {
         settings: &Settings,
         log: &PartitionLog,
     ) -> bool {
-        let Settings { broker_id, partition_state, tier, is_read_only, .. } = settings;
-        let is_elected = partition_state.leader == Some(*broker_id) && !is_read_only;
+        let Settings { broker_id, partition_state, tier, only_reads_bucket, .. } = settings;
+        let is_elected = partition_state.leader == Some(*broker_id) && !only_reads_bucket;
         let was_searched = self.searched_in_epoch == Some(partition_state.leader_epoch);
         // Without a pointer, the log's latest epoch shows whether there has been a leader since the
         // recovery.

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use engine::log::reclaim::{self, DiskUsage, ReclaimPlan, TieredLog};
 use engine::metadata::BrokerSpace;
+use engine::tier::deletion::{BucketState, DeletionCause};
 use engine::{BrokerId, Offset};
 use wire::TendTierRequest;
 use wire::private::tier::{TierOperation, TierPartition};
@@ -24,8 +25,7 @@ use crate::partition::TieredReplica;
 use crate::peer::Purpose;
 use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::{ReclaimAction, ReplicaManager};
-use crate::tier::TieredStorage;
-use crate::tier::damage::probe::DeletionCause;
+use crate::tier::storage::TieredStorage;
 
 /// The time between plans. Growing logs cause a plan sooner.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -102,12 +102,12 @@ impl Reclaimer {
     async fn run_once(&mut self) -> Duration {
         let manager = Arc::clone(&self.replicas.logs);
         let (replicas, logs) = self.tiered_logs().await;
-        let has_held_copies = self.tiers.is_bucket_in_doubt()
+        let has_held_copies = self.tiers.owner.bucket_state() != BucketState::Trusted
             || self.deletions.borrow().values().any(|it| matches!(it, Deletion::HeldFrom(_)));
         let are_uploads_working = self.check_uploads(&replicas);
         let mut deleted = self.purger.measure(&replicas, &logs, are_uploads_working).await;
         let available = manager.volume_space().await.map(|space| space.available);
-        let cache = self.tiers.disk_cache.bytes();
+        let cache = self.tiers.reader.disk_cache.bytes();
         let mut disk = DiskUsage { cache, ..manager.storage.usage(available) };
         let bytes_min =
             reclaim::purge_bytes_min(&disk, deleted.iter().map(|it| it.bytes).collect());
@@ -161,14 +161,15 @@ impl Reclaimer {
 
     /// Describes the tiered logs, without the segments whose copy in the bucket is in doubt.
     async fn tiered_logs(&self) -> (Vec<TieredReplica>, Vec<TieredLog>) {
-        if !self.tiers.is_enabled() || self.tiers.is_bucket_in_doubt() {
+        // Uploads would not free space either.
+        if !self.tiers.is_enabled() || self.tiers.owner.bucket_state() != BucketState::Trusted {
             return (Vec::new(), Vec::new());
         }
         let mut logs = self.replicas.router.tiered_logs().await;
         for (replica, log) in &mut logs {
             let Some(first) = log.uploaded.first() else { continue };
-            let damaged = self.tiers.damage.first_after(replica.id, first.base);
-            let mut end = damaged.map_or(Offset::MAX, |segment| segment.base);
+            let copies = first.base..Offset::MAX;
+            let mut end = self.tiers.auditor.deletable_if_confirmed(replica.id, &copies);
             if let Some(Deletion::HeldFrom(offset)) = self.deletions.borrow().get(&replica.id) {
                 end = end.min(*offset);
             }
@@ -189,7 +190,8 @@ impl Reclaimer {
         let replicas = Rc::clone(&self.replicas);
         let deletions = Rc::clone(&self.deletions);
         self.replicas.node.supervisor.spawn_essential("delete-for-space", async move {
-            let to = tiers.confirm_copies(id, offsets.clone(), DeletionCause::DiskSpace).await;
+            let to =
+                tiers.auditor.deletable_until(id, offsets.clone(), DeletionCause::DiskSpace).await;
             replicas.router.reclaim(vec![(id, ReclaimAction::Delete(to))]).await;
             if to < offsets.end {
                 deletions.borrow_mut().insert(id, Deletion::HeldFrom(to));
@@ -202,7 +204,7 @@ impl Reclaimer {
     /// Returns whether writes can expect uploads to make room for them.
     fn check_uploads(&mut self, replicas: &[TieredReplica]) -> bool {
         let now = self.replicas.now().tick;
-        let parts = self.tiers.transferred_parts.get().cast_signed();
+        let parts = self.tiers.transfers.transferred_parts.get().cast_signed();
         let progress = replicas.iter().map(|it| it.remote_end).fold(parts, i64::wrapping_add);
         if std::mem::replace(&mut self.progress, progress) != progress {
             self.progressed_at = now;
@@ -211,10 +213,10 @@ impl Reclaimer {
     }
 
     async fn drop_cache(&self) {
-        let cache = Arc::clone(&self.tiers.disk_cache);
+        let cache = Arc::clone(&self.tiers.reader.disk_cache);
         let bytes = cache.bytes();
         if bytes > 0 {
-            blocking(&*self.tiers.tasks, Pool::Files, move || cache.give_way()).await;
+            blocking(&*self.replicas.node.world.tasks, Pool::Files, move || cache.give_way()).await;
             self.replicas.logs.storage.reclaimed_cache_bytes.add(bytes);
             tracing::info!(bytes, "freeing disk space: dropped the remote read cache");
         }

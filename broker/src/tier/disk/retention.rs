@@ -3,19 +3,22 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::tier::deletion::DeletionCause;
 use futures_util::{StreamExt, stream};
 
 use crate::partition::PartitionRef;
-use crate::tier::RemoteLogManager;
-use crate::tier::damage::probe::DeletionCause;
+use crate::replica_manager::ReplicaManager;
+use crate::tier::storage::TieredStorage;
 
 pub(in crate::tier) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of a shard's partitions whose objects are probed at once.
 const CONCURRENT_MAX: usize = 32;
 
 /// Confirms what the retention checks of a shard's leaders and followers have left.
-pub(in crate::tier) async fn confirm_expired_copies(manager: &RemoteLogManager) {
-    let RemoteLogManager { replicas, tiers, .. } = manager;
+pub(in crate::tier) async fn confirm_expired_copies(
+    replicas: &Rc<ReplicaManager>,
+    tiers: &TieredStorage,
+) {
     let now = replicas.now();
     let due = replicas.open_partitions().into_iter().filter_map(|partition| {
         let offsets = partition.borrow_mut().take_unconfirmed(now)?;
@@ -23,7 +26,7 @@ pub(in crate::tier) async fn confirm_expired_copies(manager: &RemoteLogManager) 
     });
     let confirm = async |(partition, offsets): (PartitionRef, _)| {
         let id = partition.borrow().id();
-        let end = tiers.confirm_copies(id, offsets, DeletionCause::Retention).await;
+        let end = tiers.auditor.deletable_until(id, offsets, DeletionCause::Retention).await;
         if end > partition.borrow().offsets().local_start
             && replicas.partition(id).is_ok_and(|it| Rc::ptr_eq(&it, &partition))
         {

@@ -2,20 +2,19 @@
 //! them.
 //!
 //! A corrupt object is reported as missing, so that the caller can look for a replacement
-//! ([`crate::tier::manifest_recovery`]).
+//! ([`crate::tier::recovery`]).
 
 use std::any::Any;
 use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
-use engine::tier::{DecodeTierError, ObjectName};
 use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
 
-use super::RemoteReadError;
-use crate::tier::TieredStorage;
-use crate::tier::cache::{Key, Load, Lookup};
+use super::cache::{Key, Load, Lookup};
+use super::{RemoteReadError, RemoteReader};
+use crate::tier::keys;
 use crate::tier::requests::BucketOperation;
 
 /// The approximate memory overhead of a cache entry. A quiet topic has thousands of entries that
@@ -24,17 +23,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 1024;
 /// The maximum number of missing objects that are remembered. Further ones are not logged.
 const REPORTED_MISSING_MAX: usize = 1000;
 
-/// Maps a decoding error to a store error: rejected if a newer version wrote the object, otherwise
-/// missing.
-pub(in crate::tier) fn decode_error(name: &ObjectName, error: &DecodeTierError) -> BucketError {
-    let reason = format!("{name}: {error}");
-    match error {
-        DecodeTierError::Version(_) => BucketError::Refused(reason),
-        _ => BucketError::NotFound(reason),
-    }
-}
-
-impl TieredStorage {
+impl RemoteReader {
     /// Returns the cached result of `decode` for an object or a range of it. On a miss, starts the
     /// load and returns it as an error.
     pub(in crate::tier) fn get_or_load<T: Any + Send + Sync>(
@@ -63,20 +52,20 @@ impl TieredStorage {
         decode: impl FnOnce(Bytes) -> Result<T, BucketError> + Send + 'static,
         load: &Arc<Load>,
     ) {
-        let (tiers, shared_load) = (Arc::clone(self), Arc::clone(load));
+        let (reader, shared_load) = (Arc::clone(self), Arc::clone(load));
         let spawned = self.requests.spawn(Box::new(move || {
             Box::pin(async move {
-                let _share = tiers
+                let _share = reader
                     .index_load_shares
-                    .take(key.partition.topic, 1, || tiers.limits.index_loads())
+                    .take(key.partition.topic, 1, || reader.limits.index_loads())
                     .await;
-                let _permit = tiers.index_load_permits.acquire().await;
-                let loaded = tiers.download(&key, range).await.and_then(|bytes| {
+                let _permit = reader.index_load_permits.acquire().await;
+                let loaded = reader.download(&key, range).await.and_then(|bytes| {
                     let len = bytes.len() + ENTRY_OVERHEAD_BYTES;
                     let value: Arc<dyn Any + Send + Sync> = Arc::new(decode(bytes)?);
                     Ok((value, len))
                 });
-                tiers.cache.complete_load(key, &shared_load, loaded, tiers.clock.tick());
+                reader.cache.complete_load(key, &shared_load, loaded, reader.clock.tick());
             })
         }));
         if let Err(error) = spawned {
@@ -91,12 +80,12 @@ impl TieredStorage {
         range: Range<u64>,
         load: &Arc<Load>,
     ) {
-        let tiers = Arc::clone(self);
+        let reader = Arc::clone(self);
         let shared_load = Arc::clone(load);
         let spawned = self.requests.spawn(Box::new(move || {
             Box::pin(async move {
-                let part = tiers.read_part(key, range).await;
-                tiers.records.complete_load(key, &shared_load, part, tiers.clock.tick());
+                let part = reader.read_part(key, range).await;
+                reader.records.complete_load(key, &shared_load, part, reader.clock.tick());
             })
         }));
         if let Err(error) = spawned {
@@ -108,12 +97,12 @@ impl TieredStorage {
         let _slot = self.part_loads.reserve(key.partition.topic, range.end - range.start).await;
         let cache = Arc::clone(&self.disk_cache);
         if let Some(part) = blocking(&*self.tasks, Pool::Read, move || cache.get(&key)).await {
-            self.metrics.loaded_from_disk.inc();
+            self.requests.metrics.loaded_from_disk.inc();
             return Ok(part);
         }
         // An object that keeps failing must not use up the others' rate.
         self.requests
-            .check_backoff(BucketOperation::Get, &crate::tier::key(key.partition, &key.object))?;
+            .check_backoff(BucketOperation::Get, &keys::key(key.partition, &key.object))?;
         self.rates.fetch.acquire(&*self.clock, range.end - range.start).await;
         let part = self.download(&key, Some(range)).await?;
         // If the disk is slower than the bucket, parts are left out instead of piling up in memory.
@@ -132,7 +121,7 @@ impl TieredStorage {
     }
 
     async fn download(&self, key: &Key, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
-        let name = crate::tier::key(key.partition, &key.object);
+        let name = keys::key(key.partition, &key.object);
         let bytes = match range {
             Some(Range { start, end }) => {
                 let part = self.requests.get_range_hedged(name.clone(), start..end).await?;
@@ -143,8 +132,8 @@ impl TieredStorage {
             }
             None => self.requests.get(name).await?.bytes,
         };
-        self.metrics.loaded_from_bucket.inc();
-        self.metrics.read_bytes.add(bytes.len() as u64);
+        self.requests.metrics.loaded_from_bucket.inc();
+        self.requests.metrics.read_bytes.add(bytes.len() as u64);
         Ok(bytes)
     }
 
@@ -153,7 +142,7 @@ impl TieredStorage {
         let RemoteReadError::Bucket(BucketError::NotFound(object)) = error else { return };
         let mut reported = self.reported_missing.lock().unwrap_or_else(PoisonError::into_inner);
         if reported.len() < REPORTED_MISSING_MAX && reported.insert(object.clone()) {
-            self.metrics.damaged_objects.inc();
+            self.requests.metrics.damaged_objects.inc();
             tracing::error!(
                 partition = self.requests.partition_name(object),
                 object,
@@ -167,36 +156,38 @@ impl TieredStorage {
 #[cfg(test)]
 mod tests {
     use engine::LeaderEpoch;
-    use engine::tier::{ObjectId, ObjectKind};
+    use engine::tier::{ObjectId, ObjectKind, ObjectName};
     use world::bucket::Condition;
     use world::simulated::{Simulation, SimulationOptions};
 
     use super::*;
     use crate::ids::PartitionId;
-    use crate::tier::cache::Part;
+    use crate::tier::TieredStorage;
+    use crate::tier::read::cache::Part;
 
     #[test]
     fn truncated_object_is_treated_as_missing_and_reported_once() {
         let simulation = Simulation::new(SimulationOptions::new(1));
         simulation.run(async {
-            let (tiers, bucket) = TieredStorage::simulated(&simulation);
+            let (storage, bucket) = TieredStorage::simulated(&simulation);
+            let reader = &storage.reader;
 
             let partition = PartitionId { topic: wire::Uuid([1; 16]), index: 0 };
             let (kind, id) = (ObjectKind::Segment, ObjectId(1));
             let object = ObjectName { base: 0, epoch: LeaderEpoch(0), id, kind };
             let key = Key { partition, object, part: Part::Bytes(0) };
-            let name = crate::tier::key(partition, &object);
+            let name = keys::key(partition, &object);
             bucket.put(&name, Bytes::from_static(b"half"), Condition::None).await.unwrap();
-            assert_eq!(tiers.download(&key, Some(0..4)).await, Ok(Bytes::from_static(b"half")));
+            assert_eq!(reader.download(&key, Some(0..4)).await, Ok(Bytes::from_static(b"half")));
             let other = Key { part: Part::Bytes(1), ..key };
             let error =
-                RemoteReadError::Bucket(tiers.download(&other, Some(0..8)).await.unwrap_err());
+                RemoteReadError::Bucket(reader.download(&other, Some(0..8)).await.unwrap_err());
             assert_eq!(
                 error.to_string(),
                 format!("remote segment read failed: no object: {name} ends before 8")
             );
-            (0..3).for_each(|_| tiers.report_missing(&error));
-            assert_eq!(tiers.metrics.damaged_objects.get(), 1);
+            (0..3).for_each(|_| reader.report_missing(&error));
+            assert_eq!(reader.requests.metrics.damaged_objects.get(), 1);
         });
     }
 }

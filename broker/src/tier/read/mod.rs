@@ -1,35 +1,48 @@
 //! Reads remote data: records for a Fetch, offsets by timestamp, and the manifests and indexes that
 //! locate them.
 //!
-//! A lookup never waits. A miss in the [cache](super::cache) starts a load and returns
+//! A lookup never waits. A miss in the [`cache`] starts a load and returns
 //! [`RemoteReadError::Loading`], and the caller retries when it completes. A Fetch continues with
 //! its other partitions meanwhile.
 
-pub(super) mod load;
-pub(super) mod record_cache;
+pub(super) mod cache;
+pub(super) mod disk_cache;
+mod listed;
+mod load;
+mod record_cache;
 mod segment;
-pub(super) mod turns;
+mod turns;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::Offset;
 use engine::tier::{Chunk, Manifest, ManifestEntry, ManifestPointer, RemoteSegment};
+use engine::{Offset, TopicId};
 use storage::{
-    AbortedTransaction, ReadError, ReadRequest, RemoteSegmentReader, TimestampAndOffset,
+    AbortedTransaction, LogDir, ReadError, ReadRequest, RemoteSegmentReader, TimestampAndOffset,
     TimestampQuery,
 };
+use tokio::sync::Semaphore;
 use wire::ErrorCode;
 use wire::record::Batches;
 use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
+use world::{Clock, Tasks, World};
 
-use self::load::decode_error;
+use self::cache::{Cache, Key, Load, Part};
+use self::disk_cache::DiskCache;
+use self::record_cache::RecordCache;
 use self::segment::{SegmentRead, Then};
-use super::cache::{Key, Load, Part};
-use super::{TieredStorage, key};
+use self::turns::Turns;
+use super::damage::Damage;
+use super::keys::{decode_error, key};
+use super::limits::Limits;
+use super::requests::BucketClient;
+use super::transfers::rates::Rates;
+use super::transfers::shares::TopicShares;
+use super::transfers::window::Window;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 
@@ -41,6 +54,12 @@ const SEGMENTS_MAX: usize = 4;
 /// How long a blocking lookup may wait for loads (Kafka's
 /// `remote.list.offsets.request.timeout.ms`).
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum size of the parts that are downloaded for consumers at once.
+const LOADING_BYTES_MAX: usize = 256 << 20;
+/// The maximum number of parts that wait to be written to the disk cache.
+const DISK_WRITES_MAX: usize = 4;
+/// The number of downloads of manifests and indexes that one topic leaves to the others.
+const SPARE_INDEX_LOADS: usize = 2;
 
 /// The error of a remote read.
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +111,93 @@ pub(crate) struct RemoteOffsetQuery {
     pub(crate) local_start: Offset,
 }
 
-impl TieredStorage {
+/// What a reader is built from.
+pub(super) struct ReaderParts {
+    pub(super) requests: Arc<BucketClient>,
+    pub(super) rates: Arc<Rates>,
+    pub(super) damage: Arc<Damage>,
+    pub(super) limits: Limits,
+    pub(super) log_dir: LogDir,
+    /// The size limit of the cache on disk.
+    pub(super) disk_cache_bytes: i64,
+}
+
+/// Reads from the bucket for all shards, through the caches that it owns.
+pub(crate) struct RemoteReader {
+    requests: Arc<BucketClient>,
+    rates: Arc<Rates>,
+    damage: Arc<Damage>,
+    limits: Limits,
+    log_dir: LogDir,
+    clock: Arc<dyn Clock>,
+    tasks: Arc<dyn Tasks>,
+    pub(super) cache: Cache,
+    records: RecordCache,
+    turns: Mutex<Turns>,
+    pub(super) disk_cache: Arc<DiskCache>,
+    /// Limit the concurrent cache loads. Manifests and indexes do not wait behind records.
+    index_load_permits: Semaphore,
+    index_load_shares: TopicShares,
+    part_loads: Window,
+    disk_write_permits: Arc<Semaphore>,
+    /// The objects that have already been reported as missing or damaged.
+    reported_missing: Mutex<BTreeSet<String>>,
+}
+
+impl RemoteReader {
+    pub(super) fn new(world: &World, parts: ReaderParts) -> Self {
+        let ReaderParts { requests, rates, damage, limits, log_dir, disk_cache_bytes } = parts;
+        let disk_cache =
+            DiskCache::new(&world.disk, &world.clock, log_dir.path(), disk_cache_bytes);
+        Self {
+            requests,
+            rates,
+            damage,
+            limits,
+            log_dir,
+            clock: Arc::clone(&world.clock),
+            tasks: Arc::clone(&world.tasks),
+            cache: Cache::new(limits.index_bytes),
+            records: RecordCache::new(limits.record_bytes),
+            turns: Mutex::new(Turns::new(limits.record_bytes)),
+            disk_cache: Arc::new(disk_cache),
+            index_load_permits: Semaphore::new(limits.index_loads() + SPARE_INDEX_LOADS),
+            index_load_shares: TopicShares::default(),
+            part_loads: Window::new(&world.clock, limits.record_bytes.min(LOADING_BYTES_MAX)),
+            disk_write_permits: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
+            reported_missing: Mutex::default(),
+        }
+    }
+
+    /// Returns the reason why the disk cache is disabled, such as a nearly full volume.
+    pub(crate) fn disk_cache_error(&self) -> Option<String> {
+        self.disk_cache.disabled_reason()
+    }
+
+    /// Returns the size of the memory cache in bytes.
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.cache.bytes() + self.records.bytes()
+    }
+
+    /// Frees the cache's memory for deleted topics.
+    pub(crate) fn evict_topics(&self, topics: impl Iterator<Item = TopicId>) {
+        let topics = topics.collect();
+        self.cache.evict_topics(&topics);
+        self.records.evict_topics(&topics);
+    }
+
+    /// Drops what readers have left behind.
+    pub(super) fn expire_unused(&self) {
+        let now = self.clock.tick();
+        self.records.expire(now);
+        self.turns().expire(now);
+        self.requests.expire_failures(now);
+    }
+
+    fn turns(&self) -> MutexGuard<'_, Turns> {
+        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Reads records from the cache. On a miss, starts the download and returns
     /// [`RemoteReadError::Loading`].
     pub(crate) async fn fetch(
@@ -101,8 +206,8 @@ impl TieredStorage {
         tier: ManifestPointer,
         request: ReadRequest,
     ) -> Result<RemoteRecords, RemoteReadError> {
-        let tiers = Arc::clone(self);
-        blocking(&*self.tasks, Pool::Read, move || tiers.try_fetch(id, &tier, &request)).await
+        let reader = Arc::clone(self);
+        blocking(&*self.tasks, Pool::Read, move || reader.try_fetch(id, &tier, &request)).await
     }
 
     /// Whether the caches have room set aside for a reader of this partition.
@@ -117,7 +222,7 @@ impl TieredStorage {
         tier: ManifestPointer,
         request: ReadRequest,
     ) -> Result<RemoteRecords, RemoteReadError> {
-        self.retry_until_loaded(move |tiers| tiers.try_fetch(id, &tier, &request)).await
+        self.retry_until_loaded(move |reader| reader.try_fetch(id, &tier, &request)).await
     }
 
     /// Finds a record by timestamp.
@@ -131,7 +236,7 @@ impl TieredStorage {
             TimestampQuery::From(offset) => (i64::MIN, offset.max(lookup.start)),
             TimestampQuery::Max => return self.search_max_timestamp(id, lookup).await,
         };
-        self.retry_until_loaded(move |tiers| tiers.try_search(id, &lookup, timestamp, from)).await
+        self.retry_until_loaded(move |reader| reader.try_search(id, &lookup, timestamp, from)).await
     }
 
     /// Finds the record with the largest timestamp. A manifest's timestamp covers all records of a
@@ -146,16 +251,16 @@ impl TieredStorage {
         let (mut newest, mut searched) = (None::<TimestampAndOffset>, BTreeSet::new());
         loop {
             let (newer_than, excluded) = (newest.map_or(-1, |it| it.timestamp), searched.clone());
-            let next = move |tiers: &Arc<Self>| {
-                tiers.max_timestamp_segment(id, &lookup, newer_than, &excluded)
+            let next = move |reader: &Arc<Self>| {
+                reader.max_timestamp_segment(id, &lookup, newer_than, &excluded)
             };
             let Some(meta) = self.retry_until_loaded(next).await? else { return Ok(newest) };
             searched.insert(meta.base);
             let mut position = None;
             loop {
-                let search_step = move |tiers: &Arc<Self>| {
-                    let manifest = tiers.manifest(id, &tier)?;
-                    SegmentRead { tiers, partition: id, manifest: &manifest, meta, from: start }
+                let search_step = move |reader: &Arc<Self>| {
+                    let manifest = reader.manifest(id, &tier)?;
+                    SegmentRead { reader, partition: id, manifest: &manifest, meta, from: start }
                         .run(|segment, read| {
                             let (newest, next) =
                                 segment.scan_max_timestamp(position, start, read)?;
@@ -215,8 +320,8 @@ impl TieredStorage {
     ) -> Result<T, RemoteReadError> {
         let deadline = self.clock.tick() + READ_TIMEOUT;
         loop {
-            let (tiers, operation) = (Arc::clone(self), operation.clone());
-            let load = match blocking(&*self.tasks, Pool::Read, move || operation(&tiers)).await {
+            let (reader, operation) = (Arc::clone(self), operation.clone());
+            let load = match blocking(&*self.tasks, Pool::Read, move || operation(&reader)).await {
                 Err(RemoteReadError::Loading(load)) => load,
                 result => return result,
             };
@@ -237,12 +342,14 @@ impl TieredStorage {
             let (offset, start, end) = (request.from, tier.start, tier.end);
             return Err(ReadError::OutOfRange { offset, start, end }.into());
         }
+        // A clone's manifest also lists the records that its original has written since.
+        let request = &ReadRequest { limit: request.limit.min(tier.end), ..*request };
         let manifest = self.manifest(id, tier)?;
         let mut from = request.from;
         for _ in 0..SEGMENTS_MAX {
             let Some(meta) = self.find_segment(id, &manifest, from, i64::MIN)? else { break };
             let segment_read =
-                SegmentRead { tiers: self, partition: id, manifest: &manifest, meta, from };
+                SegmentRead { reader: self, partition: id, manifest: &manifest, meta, from };
             let records = segment_read.run(|segment, read| {
                 let Some(chunks) = segment.fetch(request, read)? else {
                     return Ok((None, Then::NextSegment));
@@ -262,7 +369,7 @@ impl TieredStorage {
             from = meta.end;
         }
         // The leader detects this gap and looks for another manifest
-        // ([`super::manifest_recovery`]).
+        // ([`super::recovery`]).
         Err(ReadError::SegmentChanged(key(id, &tier.name()).into()).into())
     }
 
@@ -280,7 +387,7 @@ impl TieredStorage {
                 return Ok(None);
             };
             let result =
-                SegmentRead { tiers: self, partition: id, manifest: &manifest, meta, from }.run(
+                SegmentRead { reader: self, partition: id, manifest: &manifest, meta, from }.run(
                     |segment, read| Ok((segment.search(timestamp, from, read)?, Then::Stops)),
                 )?;
             if result.is_some() {

@@ -12,8 +12,8 @@ use engine::TopicId;
 use engine::tier::ObjectName;
 use world::bucket::BucketError;
 
+use super::cache::{Key, Load, Part};
 use crate::ids::PartitionId;
-use crate::tier::cache::{Key, Load, Part};
 
 /// After this long without use, a part's reader is assumed to have stopped.
 const WANTED_TTL: Duration = Duration::from_secs(10);

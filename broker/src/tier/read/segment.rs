@@ -11,12 +11,12 @@ use engine::tier::{Manifest, RemoteSegment};
 use storage::{ReadError, ReadRemote, RemoteSegmentReader};
 use world::bucket::BucketError;
 
+use super::cache::{Key, Part};
 use super::record_cache::{Content, Purpose, Reservation};
 use super::turns::Section;
-use super::{PART_BYTES, RemoteReadError};
+use super::{PART_BYTES, RemoteReadError, RemoteReader};
 use crate::ids::PartitionId;
-use crate::tier::TieredStorage;
-use crate::tier::cache::{Key, Part};
+use crate::tier::keys;
 
 /// The number of parts to read ahead in the first round, the second, and all later ones. A consumer that only
 /// looks at one record causes few downloads.
@@ -46,7 +46,7 @@ struct Footprint {
 /// A read of one segment.
 #[derive(Clone, Copy)]
 pub(super) struct SegmentRead<'a> {
-    pub(super) tiers: &'a Arc<TieredStorage>,
+    pub(super) reader: &'a Arc<RemoteReader>,
     pub(super) partition: PartitionId,
     pub(super) manifest: &'a Manifest,
     pub(super) meta: RemoteSegment,
@@ -66,40 +66,40 @@ impl SegmentRead<'_> {
             operation(&segment, &read).map_err(|error| self.on_error(error, &footprint.borrow()))
         });
         let Footprint { parts, .. } = footprint.into_inner();
-        let now = self.tiers.clock.tick();
+        let now = self.reader.clock.tick();
         let then = match &result {
             Ok((_, then)) => {
-                self.tiers.turns().on_served(self.id(), self.turn_bytes(0), now);
+                self.reader.turns().on_served(self.id(), self.turn_bytes(0), now);
                 *then
             }
             Err(RemoteReadError::Loading(load)) => {
-                self.tiers.turns().on_blocked(self.id(), load);
+                self.reader.turns().on_blocked(self.id(), load);
                 Then::Continues
             }
             Err(RemoteReadError::Bucket(BucketError::NotFound(_) | BucketError::Refused(_))) => {
-                self.tiers.damage.suspect(self.partition, self.meta);
+                self.reader.damage.suspect(self.partition, self.meta);
                 Then::Stops
             }
             Err(_) => Then::Stops,
         };
         if let Some((first, last)) = parts.first().zip(parts.last()) {
             let next = if then == Then::Continues { *first } else { last + 1 };
-            self.tiers.records.pass(self.partition, self.meta.name(), next);
+            self.reader.records.pass(self.partition, self.meta.name(), next);
             if then != Then::Stops {
                 self.read_ahead(*last);
             }
         }
         if then != Then::Continues {
-            self.tiers.turns().end(self.id(), now);
+            self.reader.turns().end(self.id(), now);
         }
         result.map(|(value, _)| value)
     }
 
     fn indexes(self) -> Result<Arc<RemoteSegmentReader>, RemoteReadError> {
-        if !self.tiers.cache.contains(&self.key(Part::Parsed)) {
+        if !self.reader.cache.contains(&self.key(Part::Parsed)) {
             self.take_turn(0)?;
         }
-        self.tiers.segment(self.partition, self.manifest, &self.meta)
+        self.reader.segment(self.partition, self.manifest, &self.meta)
     }
 
     fn read(self, position: u64, needed: usize, footprint: &mut Footprint) -> io::Result<Bytes> {
@@ -120,13 +120,13 @@ impl SegmentRead<'_> {
         }
         // If the data was corrupted in transit or in a cache, the next read loads an intact copy.
         let name = self.meta.name();
-        self.tiers.cache.invalidate(self.partition, &name);
-        self.tiers.records.invalidate(self.partition, &name);
-        self.tiers.disk_cache.invalidate(self.partition, &name);
+        self.reader.cache.invalidate(self.partition, &name);
+        self.reader.records.invalidate(self.partition, &name);
+        self.reader.disk_cache.invalidate(self.partition, &name);
         match error {
             // Report it as missing until then, because Java consumers fail on a corruption error.
             ReadError::Corrupt { position, problem, .. } => {
-                let key = crate::tier::key(self.partition, &name);
+                let key = keys::key(self.partition, &name);
                 BucketError::NotFound(format!("{key} is corrupt at position {position}: {problem}"))
                     .into()
             }
@@ -140,7 +140,7 @@ impl SegmentRead<'_> {
         if missing.clone().any(|number| self.content(number).is_none()) {
             let batch_parts = missing.end - first;
             // Only a batch may stretch the cache, and not a long search.
-            let cached_max = self.tiers.limits.record_bytes as u64 / PART_BYTES;
+            let cached_max = self.reader.limits.record_bytes as u64 / PART_BYTES;
             let purpose = match self.take_turn(cached_count.min(cached_max) + batch_parts) {
                 Ok(admitted_bytes) => Purpose::Read { admitted_bytes },
                 Err(wait) => return wait,
@@ -155,7 +155,7 @@ impl SegmentRead<'_> {
             // The download has just ended, so the read can be repeated at once.
             Some(Content::Ready(_)) | None => {
                 let load = Arc::<crate::tier::Load>::default();
-                load.complete(Ok(()), self.tiers.clock.tick());
+                load.complete(Ok(()), self.reader.clock.tick());
                 RemoteReadError::Loading(load)
             }
         }
@@ -163,7 +163,7 @@ impl SegmentRead<'_> {
 
     /// Downloads the parts after part `last`, also of later segments, if the reader seems to be sequential.
     fn read_ahead(self, last: u64) {
-        let depth = self.tiers.records.depth(&self.key(Part::Bytes(last)));
+        let depth = self.reader.records.depth(&self.key(Part::Bytes(last)));
         let depth_before = self.depth_before(last);
         if last > 0 && depth.unwrap_or(0) == 0 && depth_before.is_none() {
             return;
@@ -171,20 +171,24 @@ impl SegmentRead<'_> {
         // A read that got some records does not download the part at which it stopped.
         let mut next = if depth.is_some() { last + 1 } else { last };
         let depth = depth.max(depth_before).unwrap_or(0);
-        let share = self.tiers.turns().share(self.id()) as u64;
+        let share = self.reader.turns().share(self.id()) as u64;
         // Other readers wait behind these downloads, so a rate limit allows a second's worth.
-        let rate = self.tiers.rates.fetch.limit().unwrap_or(u64::MAX);
+        let rate = self.reader.rates.fetch.limit().unwrap_or(u64::MAX);
         let affordable = share.saturating_sub(PART_BYTES).min(rate) / PART_BYTES;
         let round = (depth as usize).min(READ_AHEAD_PARTS.len() - 1);
         // Indexes include the producers' state, so they may be larger than the records.
         let index_share =
-            share * self.tiers.limits.index_bytes as u64 / self.tiers.limits.record_bytes as u64;
+            share * self.reader.limits.index_bytes as u64 / self.reader.limits.record_bytes as u64;
         let mut index_bytes = u64::from(self.meta.index_bytes);
         let mut read = self;
         for _ in 0..READ_AHEAD_PARTS[round].min(affordable) {
             if next * PART_BYTES >= read.meta.log_bytes {
-                let following =
-                    self.tiers.find_segment(self.partition, self.manifest, read.meta.end, i64::MIN);
+                let following = self.reader.find_segment(
+                    self.partition,
+                    self.manifest,
+                    read.meta.end,
+                    i64::MIN,
+                );
                 let Ok(Some(meta)) = following else { return };
                 index_bytes += u64::from(meta.index_bytes);
                 if index_bytes > index_share / 2 {
@@ -198,7 +202,7 @@ impl SegmentRead<'_> {
             }
             if next == 0 {
                 // This only starts loading the indexes.
-                let _ = self.tiers.segment(self.partition, self.manifest, &read.meta);
+                let _ = self.reader.segment(self.partition, self.manifest, &read.meta);
             }
             next += 1;
         }
@@ -209,14 +213,14 @@ impl SegmentRead<'_> {
         let key = self.key(Part::Bytes(number));
         let start = number * PART_BYTES;
         let end = (start + PART_BYTES).min(self.meta.log_bytes);
-        match self.tiers.records.reserve(
+        match self.reader.records.reserve(
             key,
             in_memory(end - start),
             depth,
             purpose,
-            self.tiers.clock.tick(),
+            self.reader.clock.tick(),
         ) {
-            Reservation::Granted(load) => self.tiers.load_part(key, start..end, &load),
+            Reservation::Granted(load) => self.reader.load_part(key, start..end, &load),
             Reservation::Present => {}
             Reservation::Full => return false,
         }
@@ -224,8 +228,11 @@ impl SegmentRead<'_> {
     }
 
     fn take_turn(self, parts: u64) -> Result<usize, RemoteReadError> {
-        let turn =
-            self.tiers.turns().request(self.id(), self.turn_bytes(parts), self.tiers.clock.tick());
+        let turn = self.reader.turns().request(
+            self.id(),
+            self.turn_bytes(parts),
+            self.reader.clock.tick(),
+        );
         turn.map_err(RemoteReadError::Loading)
     }
 
@@ -235,11 +242,11 @@ impl SegmentRead<'_> {
     }
 
     fn content(self, number: u64) -> Option<Content> {
-        self.tiers.records.get(&self.key(Part::Bytes(number)), self.tiers.clock.tick())
+        self.reader.records.get(&self.key(Part::Bytes(number)), self.reader.clock.tick())
     }
 
     fn depth_before(self, number: u64) -> Option<u32> {
-        self.tiers.records.depth(&self.key(Part::Bytes(number.checked_sub(1)?)))
+        self.reader.records.depth(&self.key(Part::Bytes(number.checked_sub(1)?)))
     }
 
     fn key(self, part: Part) -> Key {
@@ -248,7 +255,7 @@ impl SegmentRead<'_> {
 
     /// Lets the reader keep its turn at its next position.
     pub(super) fn move_to(self, from: Offset) {
-        self.tiers.turns().transfer(self.id(), Self { from, ..self }.id());
+        self.reader.turns().transfer(self.id(), Self { from, ..self }.id());
     }
 
     /// Returns the section that the reader is in, as if all records had the same size.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use engine::Offset;
 
+use super::cache::Load;
 use crate::ids::PartitionId;
-use crate::tier::cache::Load;
 
 /// How long a reader keeps its turn while others wait, not counting the downloads for its first records.
 const TURN_TIME: Duration = Duration::from_secs(1);

@@ -38,7 +38,7 @@ impl BucketClient {
     }
 
     /// Returns the errors of single objects that keep failing.
-    pub(in crate::tier) fn object_errors(&self) -> Vec<String> {
+    pub(crate) fn object_errors(&self) -> Vec<String> {
         lock(&self.health).iter().flat_map(|it| it.object_failures().map(str::to_owned)).collect()
     }
 
@@ -86,7 +86,7 @@ impl BucketClient {
 
     /// Returns the name of the partition or topic whose prefix `key` starts with, unless it was deleted.
     pub(in crate::tier) fn partition_name(&self, key: &str) -> Option<String> {
-        let state = self.node.get()?.state();
+        let state = self.node.as_ref()?.state();
         let topic = &state.image.topic_by_id(topic_of(key)?)?.name;
         Some(match key.split('/').nth(1)? {
             "" => topic.to_string(),
@@ -109,7 +109,7 @@ impl BucketClient {
     }
 
     /// Updates the backoff state and the failure count.
-    pub(super) fn record_outcome(
+    pub(in crate::tier) fn record_outcome(
         &self,
         operation: BucketOperation,
         key: &str,

@@ -6,15 +6,11 @@
 
 mod delete;
 mod failures;
-pub(super) mod pacing;
-pub(super) mod rates;
-pub(super) mod replication;
-mod shared_downloads;
-pub(super) mod shares;
-pub(super) mod window;
+mod objects;
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -74,6 +70,10 @@ impl BucketOperation {
         Self::ReplicationGet,
     ];
 
+    fn changes_bucket(self) -> bool {
+        !matches!(self, Self::Get | Self::List | Self::ReplicationGet)
+    }
+
     /// Returns the metric label.
     fn name(self) -> &'static str {
         match self {
@@ -111,21 +111,39 @@ impl BucketOperation {
 }
 
 /// The client through which all threads send requests to the bucket.
-pub(super) struct BucketClient {
+pub(crate) struct BucketClient {
     /// `None` if no bucket is configured.
     work: Option<mpsc::UnboundedSender<Work>>,
-    clock: Arc<dyn Clock>,
-    rng: Arc<dyn Rng>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) rng: Arc<dyn Rng>,
     /// The backoff state per operation.
     health: Mutex<[OperationHealth; BucketOperation::COUNT]>,
-    /// Provides the names of topics for error messages.
-    pub(super) node: OnceLock<Arc<Node>>,
+    /// Provides the metadata, such as the names of topics for error messages. Unit tests have none.
+    pub(super) node: Option<Arc<Node>>,
+    /// The lowest timestamp that the next object ID may have.
+    next_id_ms: AtomicI64,
+    pub(crate) metrics: TierMetrics,
     /// Latency statistics for hedging the reads that consumers wait for.
     hedge: Arc<Mutex<Hedge>>,
     /// The number of requests per operation.
     sent: [Counter; BucketOperation::COUNT],
     /// The number of failures per operation.
     failed: [Counter; BucketOperation::COUNT],
+}
+
+/// Tiered storage counters since startup.
+#[derive(Default)]
+pub(crate) struct TierMetrics {
+    /// Bytes uploaded to the bucket.
+    pub(crate) uploaded_bytes: Counter,
+    /// Bytes read from the bucket.
+    pub(crate) read_bytes: Counter,
+    /// Objects that were found to be missing or damaged.
+    pub(crate) damaged_objects: Counter,
+    /// Memory cache misses that were served from the disk cache.
+    pub(crate) loaded_from_disk: Counter,
+    /// Cache misses that were served from the bucket.
+    pub(crate) loaded_from_bucket: Counter,
 }
 
 /// The request counts for one operation.
@@ -161,6 +179,7 @@ impl BucketClient {
     pub(super) fn new(
         world: &World,
         bucket: Option<Arc<dyn Bucket>>,
+        node: Option<Arc<Node>>,
     ) -> (Self, Option<RequestExecutor>) {
         let (work, executor) = bucket
             .map(|bucket| {
@@ -173,7 +192,9 @@ impl BucketClient {
             clock: Arc::clone(&world.clock),
             rng: Arc::clone(&world.rng),
             health: Mutex::default(),
-            node: OnceLock::new(),
+            node,
+            next_id_ms: AtomicI64::new(0),
+            metrics: TierMetrics::default(),
             hedge: Arc::default(),
             sent: Default::default(),
             failed: Default::default(),
@@ -181,12 +202,13 @@ impl BucketClient {
         (requests, executor)
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
+    /// Whether a bucket is configured.
+    pub(crate) fn is_enabled(&self) -> bool {
         self.work.is_some()
     }
 
     /// Returns the request counts for each operation.
-    pub(super) fn stats(&self) -> impl Iterator<Item = RequestStats> {
+    pub(crate) fn stats(&self) -> impl Iterator<Item = RequestStats> {
         BucketOperation::ALL.into_iter().map(|operation| {
             let count = self.sent[operation as usize].get();
             let (kind, failed) = (operation.name(), self.failed[operation as usize].get());
@@ -195,7 +217,7 @@ impl BucketClient {
     }
 
     /// Returns the number of requests at the price of a PUT, and at that of a GET.
-    pub(super) fn billed_requests(&self) -> (u64, u64) {
+    pub(crate) fn billed_requests(&self) -> (u64, u64) {
         let count = |like: BucketOperation| {
             let same_price =
                 BucketOperation::ALL.into_iter().filter(|it| it.price() == like.price());
@@ -348,6 +370,10 @@ impl BucketClient {
         work: impl FnOnce(&Arc<dyn Bucket>) -> LocalFuture<Result<T, BucketError>> + Send + 'static,
     ) -> Result<T, BucketError> {
         let Some(sender) = &self.work else { return Err(no_bucket_error()) };
+        let only_reads = |node: &Arc<Node>| node.state().image.only_reads_bucket();
+        if operation.changes_bucket() && self.node.as_ref().is_some_and(only_reads) {
+            return Err(BucketError::Refused("this cluster only reads the bucket".to_owned()));
+        }
         let started_at = self.clock.tick();
         self.sent[operation as usize].inc();
         let (reply_tx, reply_rx) = oneshot::channel();

@@ -3,14 +3,14 @@
 
 use std::path::PathBuf;
 
-use broker::{Recovery, RecoveryInfo};
+use broker::{Recovery, RecoveryInfo, RecoveryKind};
 use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
-/// Rebuild the metadata quorum from one stopped broker after most voters have lost their disks.
+/// Rebuild the metadata quorum from one stopped broker, after lost disks or a restore of snapshots.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "If a majority of the voters lose their disks, the latest metadata changes may \
@@ -18,7 +18,10 @@ use crate::session;
                   broker in --data-dir the only voter. The others then join it and become voters \
                   again automatically. Run it on one broker only: the one with the highest term \
                   or, if several have it, the highest metadata offset among those. Later changes to topics, settings and leaders are lost, as are \
-                  records whose in-sync replicas were all on the lost disks.\n\nWithout \
+                  records whose in-sync replicas were all on the lost disks.\n\nUse \
+                  --from-snapshot if the other disks are not lost, but restored from snapshots. Each \
+                  partition then continues from its longest log, or from the bucket if that has \
+                  more.\n\nWithout \
                   --accept-data-loss, the command shows what it found and asks for confirmation. \
                   It exits with 1 if nothing was changed."
 )]
@@ -26,6 +29,9 @@ pub(super) struct RecoverArgs {
     /// Data directory of a stopped broker
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// The disks were restored from snapshots, and all nodes are stopped
+    #[arg(long)]
+    from_snapshot: bool,
     /// Recover without confirmation, accepting the loss of recent metadata changes
     #[arg(long)]
     accept_data_loss: bool,
@@ -88,7 +94,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         ));
     }
     let node = info.node;
-    recovery.execute().map_err(Failure::new)?;
+    let kind =
+        if args.from_snapshot { RecoveryKind::Snapshots } else { RecoveryKind::LostMajority };
+    recovery.execute(kind).map_err(Failure::new)?;
     output::note(format_args!(
         "broker {node} is now the only voter; start it first, then the others. The previous \
          metadata is kept in *.before-recovery-* files"

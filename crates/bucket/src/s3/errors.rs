@@ -48,6 +48,9 @@ impl Store {
         let Self { name, .. } = self;
         let refused =
             |cause: String, hint: &str| BucketError::Refused(format!("{cause}; hint: {hint}"));
+        // A rejected login says nothing about the objects, so it counts as an outage.
+        let rejected_login =
+            |cause: String, hint: &str| BucketError::Unavailable(format!("{cause}; hint: {hint}"));
         match response.code {
             "NoSuchKey" => BucketError::NotFound(key.to_owned()),
             "NoSuchUpload" => {
@@ -61,18 +64,18 @@ impl Store {
                 format!("{self} has no bucket {name}"),
                 "create it, or correct klamm.tier.bucket",
             ),
-            "InvalidAccessKeyId" | "InvalidSecurity" | "Unauthorized" => refused(
+            "InvalidAccessKeyId" | "InvalidSecurity" | "Unauthorized" => rejected_login(
                 format!("{self} does not recognize the access key id"),
                 &self.credentials_hint(KEY_ID),
             ),
-            "SignatureDoesNotMatch" => refused(
+            "SignatureDoesNotMatch" => rejected_login(
                 format!(
                     "{self} rejected the signature: the secret key does not match the access key \
                      id"
                 ),
                 &self.credentials_hint(SECRET_KEY),
             ),
-            "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => refused(
+            "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => rejected_login(
                 format!("{self} rejected the session token as expired or invalid"),
                 &self.credentials_hint("the credentials"),
             ),
@@ -84,7 +87,7 @@ impl Store {
                 format!("{self} does not permit {action} on the bucket {name}: {response}"),
                 &self.access_denied_hint(action),
             ),
-            "RequestTimeTooSkewed" | "RequestExpired" => refused(
+            "RequestTimeTooSkewed" | "RequestExpired" => rejected_login(
                 format!("the clock of this machine and that of {self} are too far apart"),
                 "synchronize both clocks with NTP",
             ),
@@ -180,10 +183,12 @@ impl Store {
         match error {
             // The error comes from the credential files, and already includes a hint.
             CredentialsError::InvalidConfiguration(_) if self.access.credentials_dir.is_some() => {
-                BucketError::Refused(error.source().map(ToString::to_string).unwrap_or_default())
+                BucketError::Unavailable(
+                    error.source().map(ToString::to_string).unwrap_or_default(),
+                )
             }
             CredentialsError::CredentialsNotLoaded(_)
-            | CredentialsError::InvalidConfiguration(_) => BucketError::Refused(format!(
+            | CredentialsError::InvalidConfiguration(_) => BucketError::Unavailable(format!(
                 "no credentials found for {self}: {}; hint: set klamm.tier.credentials.dir, or \
                  give the broker an IAM role",
                 error_chain(error),

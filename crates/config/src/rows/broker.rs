@@ -27,6 +27,10 @@ settings! {
         /// The cluster id: 22 characters of URL-safe base64. If unset, a new data directory gets a
         /// generated id and an existing one keeps its id.
         cluster_id: Option<String> = unset("klamm.cluster.id", Kind::String);
+        /// The id of the cluster whose volume snapshots this one starts from, as a clone beside it. A
+        /// data directory with that id gets this cluster's id. The clone never contacts the original,
+        /// and only reads its bucket.
+        clone_of: Option<String> = unset("klamm.clone.of", Kind::String);
         /// Whether voters with empty disks may form a new cluster. `initial` allows it. `join`
         /// means that a cluster with this `klamm.cluster.id` already exists, so they may only join
         /// it. Ignored by nodes that have data.

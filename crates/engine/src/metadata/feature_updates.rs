@@ -288,6 +288,7 @@ fn state_above_level(image: &Image, level: i16) -> Vec<(String, Record)> {
     });
     let description = match image.incarnation() {
         Some(_) => Some("this cluster owns the bucket"),
+        None if image.is_clone() => Some("this cluster is a clone"),
         None => image.is_read_only_copy().then_some("this cluster is a read-only copy"),
     };
     let incarnation = description.map(|description| {

@@ -11,7 +11,8 @@ use super::{
     AlterConfigs, AlterPartition, AlterPartitionError, Broker, CommitTier, ConfigChange,
     ConfigOperation, Controller, Decision, Drain, ElectionType, FeatureUpdate, Heartbeat, Image,
     IncrementalAlterConfigs, Lease, METADATA_VERSION, NewPartitions, NewTopic, Partition,
-    Reassignment, Record, Registration, Resource, SupportedFeature, TopicRef, UpdateType,
+    Predecessor, Reassignment, Record, Registration, Resource, SupportedFeature, TopicRef,
+    UpdateType,
 };
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::{commit_tier, complete_remote_deletion, update_features};
@@ -274,7 +275,7 @@ pub(super) fn registration(id: i32, incarnation: u8) -> Registration {
         rack: None,
         features: SupportedFeature::for_this_build(),
         previous_epoch: -1,
-        predecessor_is_alive: false,
+        predecessor: Predecessor::Gone,
         is_controller_only: false,
     }
 }

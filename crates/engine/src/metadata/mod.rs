@@ -40,8 +40,8 @@ mod topic_settings;
 mod topics;
 
 pub use brokers::{
-    ClusterControl, DegradedBroker, ForgetBrokerError, Heartbeat, HeartbeatReply, ProducerIdBlock,
-    RegisterBrokerError, Registration, UnregisterBrokerError,
+    ClusterControl, DegradedBroker, ForgetBrokerError, Heartbeat, HeartbeatReply, Predecessor,
+    ProducerIdBlock, RegisterBrokerError, Registration, UnregisterBrokerError,
 };
 pub use capacity::{BrokerSpace, Capacities, Disks, NoRoom, ReplicaSize};
 pub use codec::DecodeRecordError;
@@ -89,7 +89,8 @@ pub use partitions::{
     ElectLeaderError, ElectLeadersReply, ElectionType, Handover, HandoverAttempt, LogReport,
     LogReports, LogSummary, PartitionChangeCounts, PartitionHealth, PendingIsrRemoval,
     ReassignError, ReassignReply, Reassignment, RecoveryOutcome, ReplicationControl,
-    UncleanElectionReply, UncleanRecovery, commit_tier, complete_remote_deletion, is_unknown_topic,
+    UncleanElectionReply, UncleanRecovery, commit_tier, complete_remote_deletion,
+    use_of_topic_objects,
 };
 pub use record::{Record, Resource, ResourceError, Subject};
 pub use security::{

@@ -13,6 +13,8 @@
 //! | --- | --- |
 //! | The segments in the bucket, and the pending deletions | [`manifest`] |
 //! | The next upload, retention, compaction and merging | [`plan`] |
+//! | The steps of one run of those tasks | [`cycle`] |
+//! | When a local copy or an object may be deleted | [`deletion`] |
 //! | Bucket failures and retry backoff | [`health`] |
 //! | Whether one object fails or the bucket | [`object_health`] |
 //! | Hedging of slow requests | [`hedge`] |
@@ -26,6 +28,8 @@ use std::str::FromStr;
 use crate::ids::{LeaderEpoch, Offset, TopicId};
 
 mod codec;
+pub mod cycle;
+pub mod deletion;
 pub mod health;
 pub mod hedge;
 pub mod manifest;

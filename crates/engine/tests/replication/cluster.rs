@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use config::{Properties, Settings};
 use engine::metadata::{
-    AlterPartition, Controller, Decision, ElectionType, Heartbeat, Image, NewTopic, Reassignment,
-    Record, Registration,
+    AlterPartition, Controller, Decision, ElectionType, Heartbeat, Image, NewTopic, Predecessor,
+    Reassignment, Record, Registration,
 };
 use engine::{BrokerId, Now, Offset};
 
@@ -459,7 +459,7 @@ impl Cluster {
             } else {
                 node.disk.previous_broker_epoch
             },
-            predecessor_is_alive: false,
+            predecessor: Predecessor::Gone,
             is_controller_only: false,
         };
         let epoch = self.decide(|c| c.brokers().register_broker(registration)).unwrap();

@@ -124,6 +124,10 @@ impl Disk for JournaledDisk {
         self.0.disk.boot_id(path)
     }
 
+    fn file_id(&self, path: &Path) -> Option<u64> {
+        self.0.disk.file_id(path)
+    }
+
     fn supports_direct_writes(&self, path: &Path) -> bool {
         self.0.disk.supports_direct_writes(path)
     }

@@ -4,12 +4,14 @@
 //! | --- | --- |
 //! | Tagged fields that Klamm adds to Kafka's messages | [`Tag`] |
 //! | Health reports and demotions in heartbeats | [`health`] |
+//! | What nodes have seen of each other's disks | [`stamps`] |
 //! | The operations of TendTier, and their results | [`tier`] |
 //! | The operations of other private APIs | [`LeaseOperation`], [`BalanceOperation`], [`MirrorOperation`](crate::mirror::MirrorOperation) |
 //!
 //! Releases run side by side during an upgrade, so a number never changes its meaning.
 
 pub mod health;
+pub mod stamps;
 mod tags;
 pub mod tier;
 

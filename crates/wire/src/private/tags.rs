@@ -53,6 +53,11 @@ tags! {
     ClusterTime = 10_002 in BrokerHeartbeatResponse, BrokerRegistrationResponse;
     /// Any bytes, which the response repeats. They show whether a link carries large packets.
     Padding = 10_000 in FetchMetadataRequest, FetchMetadataResponse;
+    /// [`Stamps`](super::stamps::Stamps) of the sender's and the recipient's disks.
+    Stamps = 10_001 in
+        FetchMetadataRequest, FetchMetadataResponse, QuorumMessageRequest, QuorumMessageResponse;
+    /// Empty. A broker that is starting responds with what it waits for.
+    StartupWait = 10_000 in DescribeBrokersRequest;
     /// The follower has no contact with a controller. The content is its metadata offset, in 64 bits.
     NoController = 10_000 in FetchRequest;
 

@@ -4,10 +4,10 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::io::Errno;
 
@@ -204,7 +204,17 @@ impl Disk for RealDisk {
         }
         let text = fs::read_to_string(&self.boot_id_path).ok()?;
         let text = text.trim();
-        (!text.is_empty()).then(|| text.to_owned())
+        let mount = platform::mount_id(path).unwrap_or(0);
+        let directory = self.file_id(path)?;
+        (!text.is_empty()).then(|| format!("{text}-{mount:x}-{directory:x}"))
+    }
+
+    fn file_id(&self, path: &Path) -> Option<u64> {
+        let metadata = fs::metadata(path).ok()?;
+        // A file system may reuse the inode of a directory that was just deleted.
+        let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        let created_ns = created.map_or(0, |since_epoch| since_epoch.subsec_nanos());
+        Some(metadata.ino() ^ (u64::from(created_ns) << 32))
     }
 }
 
@@ -416,10 +426,11 @@ mod tests {
         assert!(disk.space(dir.path()).unwrap().total > 0);
         assert_eq!(disk.boot_id(dir.path()), None);
         disk.write_atomic(&dir.path().join("boot_id"), b"7d\n").unwrap();
-        assert_eq!(
-            disk.boot_id(dir.path()).as_deref(),
-            platform::uses_linux_calls().then_some("7d")
-        );
+        let id = disk.boot_id(dir.path());
+        assert_eq!(id.as_ref().map(|id| &id[..3]), platform::uses_linux_calls().then_some("7d-"));
+        disk.create_dir_all(&path).unwrap();
+        assert_eq!(disk.boot_id(dir.path()), id);
+        assert!(id.is_none() || disk.boot_id(&path) != id, "a copy has another ID");
     }
 
     #[test]

@@ -91,6 +91,18 @@ pub(super) fn keeps_writes_until_reboot(path: &Path) -> bool {
     fs_type.is_some_and(|fs_type| !NETWORK_FS_TYPES.contains(&fs_type))
 }
 
+/// Returns a number that changes when the ext4 or XFS file system of `path` is mounted again, which
+/// discards its page cache. It is the inode of the file system's directory in sysfs. The kernel's
+/// mount ID would also change with each restart of a container.
+pub(super) fn mount_id(path: &Path) -> Option<u64> {
+    let device = rustix::fs::stat(path).ok()?.st_dev;
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let block_device = std::fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    let name = block_device.file_name()?;
+    let entry = |file_system: &str| rustix::fs::stat(Path::new(file_system).join(name)).ok();
+    entry("/sys/fs/ext4").or_else(|| entry("/sys/fs/xfs")).map(|entry| entry.st_ino)
+}
+
 /// The `statfs` magic numbers of ext4 and XFS, which keep direct writes coherent with the page cache.
 const DIRECT_FS_TYPES: [u32; 2] = [0xEF53, 0x5846_5342];
 

@@ -38,6 +38,7 @@ calls! {
     fn keeps_writes_until_reboot(path: &Path) -> bool;
     fn link(descriptor: i32, path: &Path) -> io::Result<()>;
     fn lower_thread_priority();
+    fn mount_id(path: &Path) -> Option<u64>;
     fn open_direct(file: &File) -> Option<File>;
     fn preallocate(file: &File, len: u64) -> io::Result<()>;
     fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize>;

@@ -44,6 +44,10 @@ pub(super) fn supports_direct_writes(_path: &Path) -> bool {
     false
 }
 
+pub(super) fn mount_id(_path: &Path) -> Option<u64> {
+    None
+}
+
 pub(super) fn open_direct(_file: &File) -> Option<File> {
     None
 }

@@ -22,7 +22,10 @@ fn open(cluster: &Cluster, id: i32) -> Result<Recovery, RecoverError> {
 }
 
 pub(crate) fn recover(cluster: &Cluster, id: i32) {
-    open(cluster, id).expect("the node can be recovered").execute().expect("the recovery succeeds");
+    open(cluster, id)
+        .expect("the node can be recovered")
+        .execute(broker::RecoveryKind::LostMajority)
+        .expect("the recovery succeeds");
 }
 
 /// Returns the voters, as described through broker `id`.

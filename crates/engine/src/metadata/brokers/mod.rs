@@ -46,10 +46,21 @@ pub struct Registration {
     /// The broker epoch under which the broker's logs were last known to be complete (KIP-966). It
     /// is -1 if they may have lost records, because the machine crashed or their state is unknown.
     pub previous_epoch: i64,
-    /// Whether another process with the same ID still has an active session.
-    pub predecessor_is_alive: bool,
+    /// What the controller knows about the process that registered before.
+    pub predecessor: Predecessor,
     /// Whether the node is a dedicated controller.
     pub is_controller_only: bool,
+}
+
+/// The state of the previous process with a broker's ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Predecessor {
+    /// There was none, or it is fenced.
+    Gone,
+    /// Its session has not expired, but it has no connection, as just after a crash.
+    Disconnected,
+    /// It sends heartbeats.
+    Connected,
 }
 
 impl Registration {
@@ -174,8 +185,8 @@ impl<'a> ClusterControl<'a> {
     /// its logs are complete, it is removed from the ISR and ELR wherever another replica has the
     /// committed records.
     ///
-    /// A running broker locks its log directory, so a new process with the same directory has no
-    /// live predecessor.
+    /// A new process with the same directory ID need not wait for its predecessor's session to
+    /// expire. But it runs on a copy of the disk if that one is still connected.
     pub fn register_broker(
         &self,
         registration: Registration,
@@ -210,7 +221,12 @@ impl<'a> ClusterControl<'a> {
             let records = has_changed.then_some(Record::RegisterBroker { id, broker });
             return Decision { records: records.into_iter().collect(), reply: Ok(epoch) };
         }
-        if registration.predecessor_is_alive && existing.is_some() && !has_same_disk {
+        let is_duplicate = match registration.predecessor {
+            Predecessor::Gone => false,
+            Predecessor::Disconnected => !has_same_disk,
+            Predecessor::Connected => true,
+        };
+        if is_duplicate && existing.is_some() {
             return Decision::reply_only(Err(RegisterBrokerError::Duplicate { id }));
         }
         let epoch = self.image.last_broker_epoch() + 1;
@@ -363,7 +379,7 @@ pub(super) fn change_broker_record(id: BrokerId, broker: &Broker) -> Record {
 
 #[cfg(test)]
 mod tests {
-    use super::{RegisterBrokerError, Registration, UnregisterBrokerError};
+    use super::{Predecessor, RegisterBrokerError, Registration, UnregisterBrokerError};
     use crate::ids::BrokerId;
     use crate::metadata::invariants_test::{Cluster, registration};
     use crate::metadata::{Controller, Image, Record, Resource};
@@ -391,10 +407,15 @@ mod tests {
     fn duplicate_id_and_missing_listeners_are_rejected() {
         let mut cluster = Cluster::with_brokers(1);
         let other_directory = wire::Uuid([99; 16]);
-        let alive = Registration { predecessor_is_alive: true, ..registration(1, 2) };
+        let alive = Registration { predecessor: Predecessor::Disconnected, ..registration(1, 2) };
         let second = Registration { directory: other_directory, ..alive.clone() };
         assert_eq!(
             cluster.run(|c| c.brokers().register_broker(second)),
+            Err(RegisterBrokerError::Duplicate { id: BrokerId(1) })
+        );
+        let copy = Registration { predecessor: Predecessor::Connected, ..alive.clone() };
+        assert_eq!(
+            cluster.run(|c| c.brokers().register_broker(copy)),
             Err(RegisterBrokerError::Duplicate { id: BrokerId(1) })
         );
         assert_eq!(

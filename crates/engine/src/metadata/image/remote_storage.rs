@@ -9,14 +9,24 @@ use crate::metadata::incarnation::ClusterIncarnation;
 
 impl Image {
     /// Returns the current cluster incarnation. There is none before the cluster uses a bucket, or
-    /// in a [read-only copy](Self::is_read_only_copy).
+    /// if it [only reads it](Self::only_reads_bucket).
     pub fn incarnation(&self) -> Option<ClusterIncarnation> {
-        self.incarnation.filter(|incarnation| *incarnation != ClusterIncarnation::READ_ONLY_COPY)
+        self.incarnation.filter(|_| !self.only_reads_bucket())
     }
 
     /// Whether this cluster is a read-only copy of another cluster's data in the bucket.
     pub fn is_read_only_copy(&self) -> bool {
         self.incarnation == Some(ClusterIncarnation::READ_ONLY_COPY)
+    }
+
+    /// Whether this cluster was started from snapshots of another one, which owns the bucket.
+    pub fn is_clone(&self) -> bool {
+        self.incarnation == Some(ClusterIncarnation::CLONE)
+    }
+
+    /// Whether this cluster must never write to the bucket.
+    pub fn only_reads_bucket(&self) -> bool {
+        self.is_read_only_copy() || self.is_clone()
     }
 
     /// Returns the deleted topics that still have objects in the bucket.

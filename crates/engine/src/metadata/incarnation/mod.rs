@@ -7,12 +7,14 @@
 //! | Surviving state | Module |
 //! | --- | --- |
 //! | One voter's disk, after the majority is lost | `quorum_recovery` |
+//! | Snapshots of the volumes. A clone has no incarnation. | `snapshots` |
 //! | The bucket, after all disks are lost | `restore` |
 //! | The bucket, whose cluster may still be running. A read-only copy has no incarnation. | `read_only_copy` |
 
 mod quorum_recovery;
 mod read_only_copy;
 mod restore;
+mod snapshots;
 
 pub use quorum_recovery::is_epoch_skip;
 pub use restore::{RestoreError, RestoreSource, RestoredTopic};
@@ -39,6 +41,9 @@ impl ClusterIncarnation {
     ///
     /// [`Image::is_read_only_copy`]: super::Image::is_read_only_copy
     pub(super) const READ_ONLY_COPY: Self = Self { number: 0, id: wire::Uuid::ZERO };
+
+    /// The placeholder of a clone, which reads the bucket of the cluster that it was copied from.
+    pub(super) const CLONE: Self = Self { number: 0, id: wire::Uuid([1; 16]) };
 
     /// The number of leading bytes of the ID that a recovery keeps.
     const HISTORY_BYTES: usize = 8;
@@ -73,10 +78,10 @@ impl<'a> IncarnationControl<'a> {
     }
 
     /// Starts the first incarnation, before which the cluster does not own the bucket. Does nothing
-    /// while a restore from the bucket is pending, or in a read-only copy.
+    /// while a restore from the bucket is pending, or in a cluster that only reads it.
     pub fn start_first_incarnation(&self, id: wire::Uuid) -> Decision<()> {
         let should_start = self.image.incarnation().is_none()
-            && !self.image.is_read_only_copy()
+            && !self.image.only_reads_bucket()
             && self.image.check_tiered_storage().is_ok()
             && !self.awaits_restore();
         let record = should_start.then_some(Record::ClusterIncarnation {

@@ -38,19 +38,7 @@ impl IncarnationControl<'_> {
         lost_brokers: &[BrokerId],
         id: wire::Uuid,
     ) -> Vec<Record> {
-        let mut records = vec![
-            Record::BrokerEpochs { last: self.image.last_broker_epoch() + BROKER_EPOCHS_SKIPPED },
-            Record::ProducerIds { next: self.image.next_producer_id() + PRODUCER_IDS_SKIPPED },
-        ];
-        if self.image.lease().is_some() {
-            // The disruption lease (the lock for stopping a broker) may have been released in the
-            // lost records, so clear it.
-            records.push(Record::Lease { lease: None });
-        }
-        if let Some(incarnation) = self.image.incarnation() {
-            records.push(Record::ClusterIncarnation { incarnation: Some(incarnation.next(id)) });
-        }
-        records.extend(self.image.cleared_deadlines());
+        let mut records = self.new_history_records(id);
         let mut image = self.image.clone();
         for id in lost_brokers {
             if let Some(broker) = image.broker(*id) {
@@ -67,21 +55,41 @@ impl IncarnationControl<'_> {
                 if image.supports_unclean_recovery() {
                     next = mark_for_unclean_recovery(next, lost_brokers);
                 }
-                let leader_epoch = LeaderEpoch(skip_epochs(next.leader_epoch.0));
-                assert!(
-                    is_epoch_skip(partition.leader_epoch, leader_epoch),
-                    "replicas can tell that records were lost"
-                );
-                let partition = Partition {
-                    leader_epoch,
-                    partition_epoch: skip_epochs(next.partition_epoch),
-                    ..next
-                };
+                let partition = skip_partition_epochs(partition, next);
                 Record::Partition { topic_id: topic.id, index, partition }
             }));
         }
         records
     }
+
+    /// Returns the records that leave behind whatever the lost ones may have assigned, except for
+    /// the partitions' epochs.
+    pub(super) fn new_history_records(&self, id: wire::Uuid) -> Vec<Record> {
+        let mut records = vec![
+            Record::BrokerEpochs { last: self.image.last_broker_epoch() + BROKER_EPOCHS_SKIPPED },
+            Record::ProducerIds { next: self.image.next_producer_id() + PRODUCER_IDS_SKIPPED },
+        ];
+        if self.image.lease().is_some() {
+            // The disruption lease (the lock for stopping a broker) may have been released in the
+            // lost records, so clear it.
+            records.push(Record::Lease { lease: None });
+        }
+        if let Some(incarnation) = self.image.incarnation() {
+            records.push(Record::ClusterIncarnation { incarnation: Some(incarnation.next(id)) });
+        }
+        records.extend(self.image.cleared_deadlines());
+        records
+    }
+}
+
+/// Returns the `next` state of a partition, with epochs above any that followed `current`.
+pub(super) fn skip_partition_epochs(current: &Partition, next: Partition) -> Partition {
+    let leader_epoch = LeaderEpoch(skip_epochs(next.leader_epoch.0));
+    assert!(
+        is_epoch_skip(current.leader_epoch, leader_epoch),
+        "replicas can tell that records were lost"
+    );
+    Partition { leader_epoch, partition_epoch: skip_epochs(next.partition_epoch), ..next }
 }
 
 /// Removes the lost brokers from a partition's ISR and ELR. If no other replica has all committed

@@ -87,7 +87,7 @@ impl IncarnationControl<'_> {
     }
 
     /// Returns the records that give a topic the settings that it has in `source`.
-    fn sync_topic_configs(&self, topic: &Topic, source: &Image) -> Vec<Record> {
+    pub(super) fn sync_topic_configs(&self, topic: &Topic, source: &Image) -> Vec<Record> {
         let resource = Resource::Topic(Arc::clone(&topic.name));
         let source_configs = source.config(&resource);
         // Settings are deleted with their topic, so a recreated topic of the same name starts with

@@ -96,7 +96,7 @@ impl IncarnationControl<'_> {
     }
 
     fn is_new(&self) -> bool {
-        let was_initialized = self.image.incarnation().is_some() || self.image.is_read_only_copy();
+        let was_initialized = self.image.incarnation().is_some() || self.image.only_reads_bucket();
         !was_initialized && self.image.topics().next().is_none()
     }
 
@@ -140,17 +140,7 @@ impl IncarnationControl<'_> {
         for topic in previous.topics() {
             let pointer_of = |index: i32| source.manifest_pointers.get(&(topic.id, index)).copied();
             let (mut topic_records, summary) = self.recreate_topic(topic, pointer_of);
-            for record in
-                topic_records.iter_mut().filter(|_| self.image.supports_unclean_recovery())
-            {
-                // Records that were not uploaded are lost, and groups may have read them.
-                if let Record::Partition { index, partition, .. } = record {
-                    let earlier = topic.partition(*index).map(|it| it.truncations.clone());
-                    partition.truncations = earlier.unwrap_or_default();
-                    partition
-                        .record_truncation(pointer_of(*index).map_or(0, |pointer| pointer.end));
-                }
-            }
+            self.record_restore_truncations(topic, &mut topic_records, pointer_of);
             records.extend(topic_records);
             restored.push(summary);
         }
@@ -171,6 +161,22 @@ impl IncarnationControl<'_> {
         records.extend(previous.cleared_deadlines());
         records.iter().try_for_each(|record| self.image.require_level(record.level()))?;
         Ok((records, restored))
+    }
+
+    /// Records that recreated partitions end where their uploads do. Groups may have read later records.
+    pub(super) fn record_restore_truncations(
+        &self,
+        topic: &Topic,
+        records: &mut [Record],
+        pointer_of: impl Fn(i32) -> Option<ManifestPointer>,
+    ) {
+        for record in records.iter_mut().filter(|_| self.image.supports_unclean_recovery()) {
+            if let Record::Partition { index, partition, .. } = record {
+                let earlier = topic.partition(*index).map(|it| it.truncations.clone());
+                partition.truncations = earlier.unwrap_or_default();
+                partition.record_truncation(pointer_of(*index).map_or(0, |pointer| pointer.end));
+            }
+        }
     }
 
     /// Recreates a topic on this cluster's brokers.

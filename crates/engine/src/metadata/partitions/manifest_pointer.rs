@@ -9,6 +9,7 @@
 
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::tier::ManifestPointer;
+use crate::tier::deletion::ObjectUse;
 
 use super::super::decision::Decision;
 use super::super::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
@@ -91,10 +92,17 @@ pub fn complete_remote_deletion(image: &Image, topic_id: TopicId) -> Decision<()
     Decision { records: record.into_iter().collect(), reply: () }
 }
 
-/// Whether the topic ID is neither an existing topic nor a pending remote deletion.
-pub fn is_unknown_topic(image: &Image, topic_id: TopicId) -> Decision<bool> {
+/// Returns what the metadata says about all objects of a topic. A pending remote deletion still
+/// refers to them.
+pub fn use_of_topic_objects(image: &Image, topic_id: TopicId) -> Decision<ObjectUse> {
     let is_pending_deletion = image.pending_remote_deletions().any(|pending| pending == topic_id);
-    Decision::reply_only(image.topic_by_id(topic_id).is_none() && !is_pending_deletion)
+    Decision::reply_only(if image.topic_by_id(topic_id).is_some() || is_pending_deletion {
+        ObjectUse::Referenced
+    } else if image.purged_topics().any(|purged| purged == topic_id) {
+        ObjectUse::OfPurgedTopic
+    } else {
+        ObjectUse::OfUnknownTopic
+    })
 }
 
 /// Validates a commit. Returns `false` if it repeats the current pointer.

@@ -6,8 +6,9 @@ use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::invariants_test::{Cluster, registration};
 use crate::metadata::{
     FeatureUpdate, METADATA_VERSION, TopicRef, UpdateType, commit_tier, complete_remote_deletion,
-    is_unknown_topic, update_features,
+    update_features, use_of_topic_objects,
 };
+use crate::tier::deletion::ObjectUse;
 use crate::tier::{ManifestPointer, ObjectId};
 
 /// Creates two brokers, with broker 1 as the leader.
@@ -120,12 +121,12 @@ fn deleted_topic_has_a_pending_remote_deletion_until_it_completes() {
     cluster.create("other", 1, 1);
     let request = commit_request(&cluster, 1, (0, 10));
     run(&mut cluster, request).unwrap();
-    let is_unknown =
-        |cluster: &mut Cluster| cluster.run(|c| is_unknown_topic(c.image, request.topic_id));
-    assert!(!is_unknown(&mut cluster));
+    let usage =
+        |cluster: &mut Cluster| cluster.run(|c| use_of_topic_objects(c.image, request.topic_id));
+    assert_eq!(usage(&mut cluster), ObjectUse::Referenced);
     let names = ["t", "other"].map(|name| TopicRef::Name(name.to_owned()));
     cluster.run(|c| c.topic_deletion().delete_topics(names.to_vec(), 0));
-    assert!(!is_unknown(&mut cluster));
+    assert_eq!(usage(&mut cluster), ObjectUse::Referenced);
     assert!(
         cluster.image.pending_remote_deletions().eq([request.topic_id]),
         "the other topic had no remote data"
@@ -134,7 +135,9 @@ fn deleted_topic_has_a_pending_remote_deletion_until_it_completes() {
         cluster.run(|c| complete_remote_deletion(c.image, request.topic_id));
         assert_eq!(cluster.image.pending_remote_deletions().count(), 0);
     }
-    assert!(is_unknown(&mut cluster));
+    assert_eq!(usage(&mut cluster), ObjectUse::OfPurgedTopic);
+    let never_seen = cluster.run(|c| use_of_topic_objects(c.image, wire::Uuid([77; 16])));
+    assert_eq!(never_seen, ObjectUse::OfUnknownTopic);
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub use handover::{Handover, HandoverAttempt};
 pub use health::{PartitionChangeCounts, PartitionHealth};
 pub use isr_removal::PendingIsrRemoval;
 pub use manifest_pointer::{
-    CommitTier, CommitTierError, commit_tier, complete_remote_deletion, is_unknown_topic,
+    CommitTier, CommitTierError, commit_tier, complete_remote_deletion, use_of_topic_objects,
 };
 pub(super) use reassign::begin_reassignment;
 pub use reassign::{ReassignError, ReassignReply, Reassignment};

@@ -141,7 +141,7 @@ fn corruption_of_any_file_of_the_only_replica_is_harmless_or_repairable() {
             let recovery = broker::Recovery::open(&world(), Path::new("/data"));
             let recovery = recovery.expect("the hint works");
             assert_eq!(recovery.info().is_log_damaged, path.ends_with("quorum.log"));
-            recovery.execute().expect("it is recovered");
+            recovery.execute(broker::RecoveryKind::LostMajority).expect("it is recovered");
             cluster.start(1);
             cluster.wait_until_ready().await;
             let files = cluster.simulation.disk(cluster.host(1)).files();
@@ -229,7 +229,7 @@ fn recovery_keeps_all_metadata_if_the_header_or_first_entry_is_corrupt() {
                 .corrupt(Path::new("/data/__cluster_metadata/quorum.log"), position, 0)
                 .unwrap();
             let recovery = broker::Recovery::open(&simulation.world(host), Path::new("/data"));
-            recovery.unwrap().execute().unwrap();
+            recovery.unwrap().execute(broker::RecoveryKind::LostMajority).unwrap();
             cluster.start(1);
             cluster.wait_until_ready().await;
             assert_no_loss(cluster).await;

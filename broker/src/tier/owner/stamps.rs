@@ -1,0 +1,144 @@
+//! Each node keeps its disk's stamp in the bucket, so that an older copy of that disk stops before
+//! it writes or deletes anything (ADR 0053).
+//!
+//! ```text
+//! disks/DIRECTORY_ID    lifeId=…         the cluster incarnation
+//!                       brokerEpoch=…    the stamp
+//!                       process=…
+//!                       count=…
+//!                       previous=…       the process that had used the disk before, if any
+//! ```
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::disk_history::{BucketVerdict, StoredStamp};
+use engine::tier::deletion::BucketState;
+use wire::Uuid;
+use wire::private::stamps::DiskStamp;
+use world::bucket::{BucketError, Condition};
+
+use super::{BucketOwner, POLL_INTERVAL};
+use crate::disk_stamps::CopyError;
+use crate::node::Node;
+
+const PREFIX: &str = "disks/";
+/// How often every node checks the owner and its stamp, and writes a new one if the metadata has changed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval while the bucket is unusable, so that its return is noticed quickly.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the stamp is written while the metadata does not change.
+const IDLE_WRITE_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The metadata offset and time of the last stamp that was written.
+#[derive(Clone, Copy)]
+struct Written {
+    version: u64,
+    at: Duration,
+}
+
+/// Checks the bucket's owner and this disk's stamp, also while the node is idle. One node may be
+/// unable to reach the bucket while the others can. Never returns.
+pub(in crate::tier) async fn watch_ownership(owner: &BucketOwner, node: &Node) {
+    let clock = &node.world.clock;
+    let (mut written, mut last_check) = (None, None);
+    loop {
+        let is_due = last_check.is_none_or(|(at, has_passed)| {
+            let is_usable = has_passed && owner.bucket_state() == BucketState::Trusted;
+            clock.tick() >= at + if is_usable { CHECK_INTERVAL } else { RETRY_INTERVAL }
+        });
+        if is_due && node.disk.has_joined() && node.state().image.incarnation().is_some() {
+            let result = owner.renew(node, &mut written).await;
+            if let Err(error) = &result {
+                tracing::debug!(%error, "cannot confirm ownership of the bucket");
+            }
+            last_check = Some((clock.tick(), result.is_ok()));
+        }
+        clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl BucketOwner {
+    /// Compares this node's disk with its stamp in the bucket, and stops the node if the disk is an
+    /// older copy. Returns whether this process wrote that stamp.
+    pub(crate) async fn check_disk(&self, node: &Node) -> Result<bool, BucketError> {
+        let incarnation = node.state().image.incarnation();
+        let Some(incarnation) = incarnation.filter(|_| self.requests.is_enabled()) else {
+            return Ok(false);
+        };
+        let directory = node.disk.directory();
+        let stored = match self.requests.get(format!("{PREFIX}{directory}")).await {
+            Err(BucketError::NotFound(_)) => None,
+            object => decode(directory, &object?.bytes),
+        };
+        let verdict = node.disk.judge(stored.as_ref(), incarnation.id);
+        self.is_disk_checked.store(verdict != BucketVerdict::DiskIsBehind, Ordering::Relaxed);
+        if verdict == BucketVerdict::DiskIsBehind {
+            return Err(BucketError::Refused(node.disk.refuse(CopyError::BehindBucket).await));
+        }
+        Ok(verdict == BucketVerdict::Current)
+    }
+
+    async fn renew(&self, node: &Node, written: &mut Option<Written>) -> Result<(), BucketError> {
+        // The owner object comes first, because a failure to read it concerns the whole bucket.
+        let owner = self.claim(node).await?;
+        let is_own = self.check_disk(node).await?;
+        let current = Written { version: node.state().version, at: node.world.clock.tick() };
+        let is_recent =
+            |it: Written| it.version == current.version && current.at < it.at + IDLE_WRITE_INTERVAL;
+        if is_own && written.is_some_and(is_recent) {
+            return Ok(());
+        }
+        // A full disk keeps its last stamp. The probe of the disk reports other errors.
+        let Ok(Some(stamp)) = node.disk.advance().await else { return Ok(()) };
+        let stored = StoredStamp {
+            incarnation: owner.incarnation.id,
+            stamp,
+            previous_process: node.disk.previous_process(),
+        };
+        let key = format!("{PREFIX}{}", stamp.directory);
+        self.requests.put(key, encode(&stored), Condition::None).await?;
+        *written = Some(current);
+        Ok(())
+    }
+}
+
+fn encode(stored: &StoredStamp) -> Bytes {
+    let DiskStamp { broker_epoch, process, count, .. } = stored.stamp;
+    let previous = stored.previous_process.map(|it| it.to_string()).unwrap_or_default();
+    let id = stored.incarnation;
+    format!("lifeId={id}\nbrokerEpoch={broker_epoch}\nprocess={process}\ncount={count}\nprevious={previous}\n").into()
+}
+
+fn decode(directory: Uuid, bytes: &[u8]) -> Option<StoredStamp> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+    let number = |key: &str| value(key)?.parse().ok();
+    Some(StoredStamp {
+        incarnation: value("lifeId")?.parse().ok()?,
+        stamp: DiskStamp {
+            directory,
+            broker_epoch: number("brokerEpoch")?,
+            process: number("process")?,
+            count: number("count")?,
+        },
+        previous_process: number("previous"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stamp_round_trips() {
+        let directory = Uuid([1; 16]);
+        let stamp = DiskStamp { directory, broker_epoch: 7, process: -3, count: 12 };
+        for previous_process in [None, Some(5)] {
+            let stored = StoredStamp { incarnation: Uuid([2; 16]), stamp, previous_process };
+            assert_eq!(decode(directory, &encode(&stored)), Some(stored));
+        }
+        assert_eq!(decode(directory, b"count=1\n"), None);
+    }
+}

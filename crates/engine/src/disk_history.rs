@@ -1,0 +1,173 @@
+//! Tells a disk from an older copy of it (ADR 0053).
+//!
+//! A disk has a stamp that advances while it is in use. Other nodes and the bucket remember the
+//! last one that they saw. A disk that never reached that stamp is a copy.
+
+use wire::private::stamps::DiskStamp;
+
+/// The number of processes whose last stamps a disk keeps.
+pub const PROCESSES_MAX: usize = 8;
+
+/// The stamps that a disk has had.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskHistory {
+    /// Nothing is known about the processes with lower broker epochs.
+    pub known_from: i64,
+    /// The last stamp of each process, oldest first.
+    pub stamps: Vec<DiskStamp>,
+}
+
+impl DiskHistory {
+    /// The history of a disk that is accepted as it is, whatever others have seen.
+    pub const UNKNOWN: Self = Self { known_from: i64::MAX, stamps: Vec::new() };
+
+    /// Whether `stamp` shows that the disk with this history and ID is an older copy.
+    pub fn is_behind(&self, directory: wire::Uuid, stamp: &DiskStamp) -> bool {
+        let has_reached =
+            |own: &DiskStamp| own.process == stamp.process && own.count >= stamp.count;
+        stamp.directory == directory
+            && stamp.broker_epoch >= self.known_from
+            && !self.stamps.iter().any(has_reached)
+    }
+
+    /// Records a new stamp of the running process.
+    pub fn advance(&mut self, stamp: DiskStamp) {
+        if let Some(last) = self.stamps.pop_if(|last| last.process == stamp.process) {
+            assert!(last.count < stamp.count, "a stamp never goes back");
+        }
+        self.known_from = self.known_from.min(stamp.broker_epoch);
+        self.stamps.push(stamp);
+        if self.stamps.len() > PROCESSES_MAX {
+            self.known_from = self.known_from.max(self.stamps.remove(0).broker_epoch + 1);
+        }
+    }
+}
+
+/// The stamp that a disk has left in the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoredStamp {
+    /// The ID of the cluster incarnation that wrote it.
+    pub incarnation: wire::Uuid,
+    /// The stamp.
+    pub stamp: DiskStamp,
+    /// The process that had used the writer's disk before.
+    pub previous_process: Option<i64>,
+}
+
+/// What the stamp in the bucket means for a running process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BucketVerdict {
+    /// This process wrote it.
+    Current,
+    /// It is missing, outdated, or from a copy of this disk that was started by mistake.
+    Replace,
+    /// This disk is an older copy.
+    DiskIsBehind,
+}
+
+/// Compares a disk with the stamp under its directory ID. `process` is the one that runs on it.
+pub fn judge_stored_stamp(
+    stored: Option<&StoredStamp>,
+    history: &DiskHistory,
+    process: i64,
+    incarnation: wire::Uuid,
+) -> BucketVerdict {
+    match stored {
+        // A recovery accepts the disks as they are. The owner object fences the other incarnation.
+        Some(stored) if stored.incarnation != incarnation => BucketVerdict::Replace,
+        Some(stored) if stored.stamp.process == process => BucketVerdict::Current,
+        // This process still runs, so its successor must have started from a copy.
+        Some(stored) if stored.previous_process == Some(process) => BucketVerdict::Replace,
+        Some(StoredStamp { stamp, .. }) if history.is_behind(stamp.directory, stamp) => {
+            BucketVerdict::DiskIsBehind
+        }
+        Some(_) | None => BucketVerdict::Replace,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use wire::Uuid;
+
+    use super::*;
+
+    const DISK: Uuid = Uuid([1; 16]);
+
+    fn stamp(broker_epoch: i64, process: i64, count: i64) -> DiskStamp {
+        DiskStamp { directory: DISK, broker_epoch, process, count }
+    }
+
+    fn history(stamps: &[DiskStamp]) -> DiskHistory {
+        let mut history = DiskHistory::default();
+        stamps.iter().for_each(|stamp| history.advance(*stamp));
+        history
+    }
+
+    #[test]
+    fn disk_is_behind_the_stamps_that_it_never_reached() {
+        let disk = history(&[stamp(1, 10, 5), stamp(4, 40, 2)]);
+        for (seen, is_behind) in [
+            (stamp(1, 10, 5), false),
+            (stamp(4, 40, 1), false),
+            (stamp(1, 10, 6), true),
+            (stamp(4, 40, 3), true),
+            (stamp(4, 41, 1), true),
+            (stamp(5, 50, 1), true),
+            (DiskStamp { directory: Uuid([2; 16]), ..stamp(5, 50, 1) }, false),
+        ] {
+            assert_eq!(disk.is_behind(DISK, &seen), is_behind, "{seen:?}");
+            assert!(!DiskHistory::UNKNOWN.is_behind(DISK, &seen));
+        }
+        let from_before_stamps = DiskHistory::default();
+        assert!(from_before_stamps.is_behind(DISK, &stamp(1, 10, 1)));
+    }
+
+    #[test]
+    fn accepted_disk_is_checked_again_from_its_next_process_on() {
+        let mut disk = DiskHistory::UNKNOWN;
+        disk.advance(stamp(7, 70, 1));
+        assert!(!disk.is_behind(DISK, &stamp(6, 60, 9)));
+        assert!(disk.is_behind(DISK, &stamp(7, 70, 2)));
+    }
+
+    #[test]
+    fn stored_stamp_stops_only_a_copy() {
+        let disk = history(&[stamp(1, 10, 5), stamp(4, 40, 2)]);
+        let incarnation = Uuid([3; 16]);
+        let stored = |stamp, previous_process| StoredStamp { incarnation, stamp, previous_process };
+        let before_recovery =
+            StoredStamp { incarnation: Uuid([4; 16]), ..stored(stamp(1, 10, 6), None) };
+        for (stored, expected) in [
+            (None, BucketVerdict::Replace),
+            (Some(stored(stamp(4, 40, 1), Some(10))), BucketVerdict::Current),
+            (Some(stored(stamp(1, 10, 4), None)), BucketVerdict::Replace),
+            (Some(stored(stamp(1, 10, 6), None)), BucketVerdict::DiskIsBehind),
+            (Some(stored(stamp(4, 41, 1), Some(10))), BucketVerdict::DiskIsBehind),
+            (Some(stored(stamp(5, 50, 1), Some(40))), BucketVerdict::Replace),
+            (Some(before_recovery), BucketVerdict::Replace),
+        ] {
+            let verdict = judge_stored_stamp(stored.as_ref(), &disk, 40, incarnation);
+            assert_eq!(verdict, expected, "{stored:?}");
+        }
+    }
+
+    proptest! {
+        /// Each step advances the stamp, after a restart if it is `true`.
+        #[test]
+        fn only_a_copy_is_ever_behind(steps in prop::collection::vec(any::<bool>(), 1..60)) {
+            let mut disk = DiskHistory::default();
+            let mut current = stamp(1, 1, 0);
+            let (mut seen, mut copies) = (Vec::new(), Vec::new());
+            for restarts in steps {
+                copies.push(disk.clone());
+                let epoch = current.broker_epoch + i64::from(restarts);
+                current = stamp(epoch, epoch, if restarts { 1 } else { current.count + 1 });
+                disk.advance(current);
+                seen.push(current);
+                prop_assert!(seen.iter().all(|stamp| !disk.is_behind(DISK, stamp)));
+                prop_assert!(copies.iter().all(|copy| copy.is_behind(DISK, &current)));
+            }
+        }
+    }
+}
