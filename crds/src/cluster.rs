@@ -21,7 +21,7 @@ use crate::security::{
     Authorization, InternalProtocol, NetworkPolicy, SecretTemplate, Security, SecurityStatus,
 };
 use crate::template::Template;
-use crate::tiering::{Bootstrap, FromBucketMode, TieredStorage};
+use crate::tiering::{Bootstrap, FromBucket, FromBucketMode, TieredStorage};
 
 /// Desired state of a Cluster.
 #[derive(Clone, Debug, PartialEq, Eq, CustomResource, Serialize, Deserialize, JsonSchema)]
@@ -440,12 +440,23 @@ impl ClusterSpec {
         }
     }
 
+    /// Returns `bootstrap.fromBucket`.
+    pub fn bucket_source(&self) -> Option<&FromBucket> {
+        self.bootstrap.as_ref()?.from_bucket.as_ref()
+    }
+
+    /// Returns the ID of the original cluster, if this one is a clone.
+    pub fn clone_of(&self) -> Option<&str> {
+        Some(&self.bootstrap.as_ref()?.from_volumes.as_ref()?.cluster_id)
+    }
+
     /// Returns the broker settings for `tieredStorage` and `bootstrap`. See
     /// [`TieredStorage::settings`].
     pub fn bucket_settings(&self) -> BTreeMap<String, String> {
         let tiered_settings = self.tiered_storage.as_ref().map(TieredStorage::settings);
         let mut settings = tiered_settings.unwrap_or_default();
-        if let Some(Bootstrap { from_bucket }) = &self.bootstrap {
+        settings.extend(self.clone_of().map(|id| ("klamm.clone.of".to_owned(), id.to_owned())));
+        if let Some(from_bucket) = self.bucket_source() {
             // Only a new cluster uses this setting.
             let restore = match from_bucket.mode {
                 FromBucketMode::TakeOver => "true",
@@ -646,6 +657,8 @@ reasons! {
         Draining: "Brokers are being drained before a scale-down removes them.",
         BrokerDown: "A broker is not running or not responding.",
         QuorumLost: "A majority of the voters lost their disks. Manual recovery is required.",
+        RestoredFromSnapshot: "The volumes are older copies, such as snapshots. Run `kubectl klamm \
+                               recover --from-snapshot` to continue from them.",
         InvalidConfig: "The brokers rejected a setting.",
         InvalidSpec: "The spec is invalid or cannot be applied.",
         Forbidden: "The operator lacks a required RBAC permission.",

@@ -1,4 +1,4 @@
-//! The tiered storage fields of a Cluster and a Topic, and restoring from a bucket.
+//! The tiered storage fields of a Cluster and a Topic, and the initial data of a Cluster.
 
 use std::collections::BTreeMap;
 
@@ -121,13 +121,28 @@ pub struct BucketCredentials {
     pub service_account_name: Option<String>,
 }
 
-/// The initial data of a new Cluster.
+/// The initial data of a new Cluster. Exactly one field must be set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
     /// Restores another Cluster's topics, settings and uploaded records from the bucket in
     /// `tieredStorage`.
-    pub from_bucket: FromBucket,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_bucket: Option<FromBucket>,
+    /// Starts a clone of another Cluster on existing claims that hold snapshots of its volumes. The
+    /// clone has its own cluster id, never contacts the original, and only reads its bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_volumes: Option<FromVolumes>,
+}
+
+/// The Cluster whose volume snapshots a clone starts from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct FromVolumes {
+    /// Id of the original Cluster: its `status.clusterId`, also found in the label
+    /// `klamm.io/cluster-id` of its claims.
+    #[schemars(length(min = 22, max = 22), regex(pattern = r"^[A-Za-z0-9_-]+$"))]
+    pub cluster_id: String,
 }
 
 /// The source Cluster to restore from the bucket.

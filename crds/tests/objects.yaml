@@ -137,6 +137,51 @@
   old_spec: {storage: {size: 10Gi}, tieredStorage: {bucket: "s3://orders"}}
   spec: *restored
   errors: [spec.bootstrap]
+- case: a clone, which needs no bucket
+  kind: Cluster
+  spec: &clone {storage: {size: 10Gi}, bootstrap: {fromVolumes: {clusterId: AAAAAAAAAAAAAAAAAAAAAQ}}}
+- case: a clone that grows
+  kind: Cluster
+  old_spec: *clone
+  spec: {storage: {size: 20Gi}, bootstrap: {fromVolumes: {clusterId: AAAAAAAAAAAAAAAAAAAAAQ}}}
+- case: a clone of another original
+  kind: Cluster
+  old_spec: *clone
+  spec: {storage: {size: 10Gi}, bootstrap: {fromVolumes: {clusterId: AAAAAAAAAAAAAAAAAAAAAw}}}
+  errors: [spec.bootstrap]
+- case: a clone that stops being one
+  kind: Cluster
+  old_spec: *clone
+  spec: {storage: {size: 10Gi}}
+  errors: [spec.bootstrap]
+- case: a clone that takes the bucket over
+  kind: Cluster
+  old_spec: *clone
+  spec: *restored
+  errors: [spec.bootstrap]
+- case: a clone without claims
+  kind: Cluster
+  spec: {storage: {size: 10Gi, ephemeral: true}, bootstrap: {fromVolumes: {clusterId: AAAAAAAAAAAAAAAAAAAAAQ}}}
+  errors: [spec.bootstrap]
+- case: a clone of a name
+  kind: Cluster
+  spec: {storage: {size: 10Gi}, bootstrap: {fromVolumes: {clusterId: orders}}}
+  errors: [spec.bootstrap.fromVolumes.clusterId]
+- case: no source of initial data
+  kind: Cluster
+  spec: {storage: {size: 10Gi}, bootstrap: {}}
+  errors: [spec.bootstrap]
+- case: two sources of initial data
+  kind: Cluster
+  spec:
+    storage: {size: 10Gi}
+    tieredStorage: {bucket: "s3://orders"}
+    bootstrap: {fromBucket: {clusterId: AAAAAAAAAAAAAAAAAAAAAQ}, fromVolumes: {clusterId: AAAAAAAAAAAAAAAAAAAAAQ}}
+  errors: [spec.bootstrap]
+- case: the original as a setting
+  kind: Cluster
+  spec: {storage: {size: 10Gi}, config: {klamm.clone.of: AAAAAAAAAAAAAAAAAAAAAQ}}
+  errors: [spec.config]
 - case: the bucket as a setting
   kind: Cluster
   spec: {storage: {size: 10Gi}, config: {klamm.tier.bucket: "s3://orders"}}

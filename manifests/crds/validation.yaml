@@ -37,7 +37,7 @@ spec:
       oldObject == null ||
       (quantity(string(object.spec.storage.size)).compareTo(quantity(string(oldObject.spec.storage.size))) >= 0)
     message: "spec.storage.size: cannot shrink; hint: add a second Cluster and copy the topics to it"
-  - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
+  - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.clone.of', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
     message: "spec.config: contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
   - expression: "!has(object.spec.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.encryption', 'klamm.tier.endpoint', 'klamm.tier.kms.key.id', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.storage.class', 'klamm.tier.takeover'] .all(key, !(key in object.spec.config))"
     message: "spec.config: contains a tiered storage setting; hint: use tieredStorage instead"

@@ -224,8 +224,22 @@ spec:
                     required:
                     - clusterId
                     type: object
-                required:
-                - fromBucket
+                  fromVolumes:
+                    description: |-
+                      Starts a clone of another Cluster on existing claims that hold snapshots of its volumes. The
+                      clone has its own cluster id, never contacts the original, and only reads its bucket.
+                    properties:
+                      clusterId:
+                        description: |-
+                          Id of the original Cluster: its `status.clusterId`, also found in the label
+                          `klamm.io/cluster-id` of its claims.
+                        maxLength: 22
+                        minLength: 22
+                        pattern: ^[A-Za-z0-9_-]+$
+                        type: string
+                    required:
+                    - clusterId
+                    type: object
                 type: object
               config:
                 additionalProperties:
@@ -1610,16 +1624,25 @@ spec:
               message: must set exactly one of secretName and serviceAccountName
               rule: "!has(self.tieredStorage) || !has(self.tieredStorage.credentials) || has(self.tieredStorage.credentials.secretName) != has(self.tieredStorage.credentials.serviceAccountName)"
             - fieldPath: .bootstrap
+              message: must set exactly one of fromBucket and fromVolumes
+              rule: "!has(self.bootstrap) || has(self.bootstrap.fromBucket) != has(self.bootstrap.fromVolumes)"
+            - fieldPath: .bootstrap
               message: "requires a bucket to restore from; hint: set tieredStorage"
-              rule: "!has(self.bootstrap) || has(self.tieredStorage)"
+              rule: "!has(self.bootstrap) || !has(self.bootstrap.fromBucket) || has(self.tieredStorage)"
+            - fieldPath: .bootstrap
+              message: "requires claims to start from; hint: remove storage.ephemeral"
+              rule: "!has(self.bootstrap) || !has(self.bootstrap.fromVolumes) || !has(self.storage.ephemeral) || !self.storage.ephemeral"
             - fieldPath: .bootstrap
               message: "is immutable, except for takeover; hint: restore into a second Cluster"
               rule: >-
                 has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) ||
+                (has(self.bootstrap.fromVolumes) == has(oldSelf.bootstrap.fromVolumes) &&
+                (!has(self.bootstrap.fromVolumes) || self.bootstrap.fromVolumes.clusterId ==
+                oldSelf.bootstrap.fromVolumes.clusterId) && has(self.bootstrap.fromBucket) ==
+                has(oldSelf.bootstrap.fromBucket) && (!has(self.bootstrap.fromBucket) ||
                 (self.bootstrap.fromBucket.clusterId == oldSelf.bootstrap.fromBucket.clusterId &&
-                (has(self.bootstrap.fromBucket.mode) && self.bootstrap.fromBucket.mode == 'ReadOnly')
-                == (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode
-                == 'ReadOnly')))
+                (has(self.bootstrap.fromBucket.mode) && self.bootstrap.fromBucket.mode == 'ReadOnly') ==
+                (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))))
             - fieldPath: .storage.storageClassName
               message: "is immutable; hint: add a second Cluster and copy the topics to it"
               rule: >-

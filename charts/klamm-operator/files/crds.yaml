@@ -36,7 +36,7 @@ spec:
       oldObject == null ||
       (quantity(string(object.spec.storage.size)).compareTo(quantity(string(oldObject.spec.storage.size))) >= 0)
     message: "spec.storage.size: cannot shrink; hint: add a second Cluster and copy the topics to it"
-  - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
+  - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.clone.of', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
     message: "spec.config: contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
   - expression: "!has(object.spec.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.encryption', 'klamm.tier.endpoint', 'klamm.tier.kms.key.id', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.storage.class', 'klamm.tier.takeover'] .all(key, !(key in object.spec.config))"
     message: "spec.config: contains a tiered storage setting; hint: use tieredStorage instead"
@@ -484,8 +484,22 @@ spec:
                     required:
                     - clusterId
                     type: object
-                required:
-                - fromBucket
+                  fromVolumes:
+                    description: |-
+                      Starts a clone of another Cluster on existing claims that hold snapshots of its volumes. The
+                      clone has its own cluster id, never contacts the original, and only reads its bucket.
+                    properties:
+                      clusterId:
+                        description: |-
+                          Id of the original Cluster: its `status.clusterId`, also found in the label
+                          `klamm.io/cluster-id` of its claims.
+                        maxLength: 22
+                        minLength: 22
+                        pattern: ^[A-Za-z0-9_-]+$
+                        type: string
+                    required:
+                    - clusterId
+                    type: object
                 type: object
               config:
                 additionalProperties:
@@ -1870,16 +1884,25 @@ spec:
               message: must set exactly one of secretName and serviceAccountName
               rule: "!has(self.tieredStorage) || !has(self.tieredStorage.credentials) || has(self.tieredStorage.credentials.secretName) != has(self.tieredStorage.credentials.serviceAccountName)"
             - fieldPath: .bootstrap
+              message: must set exactly one of fromBucket and fromVolumes
+              rule: "!has(self.bootstrap) || has(self.bootstrap.fromBucket) != has(self.bootstrap.fromVolumes)"
+            - fieldPath: .bootstrap
               message: "requires a bucket to restore from; hint: set tieredStorage"
-              rule: "!has(self.bootstrap) || has(self.tieredStorage)"
+              rule: "!has(self.bootstrap) || !has(self.bootstrap.fromBucket) || has(self.tieredStorage)"
+            - fieldPath: .bootstrap
+              message: "requires claims to start from; hint: remove storage.ephemeral"
+              rule: "!has(self.bootstrap) || !has(self.bootstrap.fromVolumes) || !has(self.storage.ephemeral) || !self.storage.ephemeral"
             - fieldPath: .bootstrap
               message: "is immutable, except for takeover; hint: restore into a second Cluster"
               rule: >-
                 has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) ||
+                (has(self.bootstrap.fromVolumes) == has(oldSelf.bootstrap.fromVolumes) &&
+                (!has(self.bootstrap.fromVolumes) || self.bootstrap.fromVolumes.clusterId ==
+                oldSelf.bootstrap.fromVolumes.clusterId) && has(self.bootstrap.fromBucket) ==
+                has(oldSelf.bootstrap.fromBucket) && (!has(self.bootstrap.fromBucket) ||
                 (self.bootstrap.fromBucket.clusterId == oldSelf.bootstrap.fromBucket.clusterId &&
-                (has(self.bootstrap.fromBucket.mode) && self.bootstrap.fromBucket.mode == 'ReadOnly')
-                == (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode
-                == 'ReadOnly')))
+                (has(self.bootstrap.fromBucket.mode) && self.bootstrap.fromBucket.mode == 'ReadOnly') ==
+                (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))))
             - fieldPath: .storage.storageClassName
               message: "is immutable; hint: add a second Cluster and copy the topics to it"
               rule: >-

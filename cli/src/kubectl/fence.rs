@@ -4,7 +4,7 @@
 //! The operator restarts that broker as soon as it is safe. Its process then idles, with the volume
 //! attached, until the annotation is removed.
 
-use operator::cluster::render::FENCE_ANNOTATION;
+use operator::cluster::render::{FENCE_ANNOTATION, RECOVERY_ANNOTATION};
 use serde_json::Value;
 
 use super::restart::pods_of;
@@ -44,6 +44,12 @@ pub(super) fn fence(kubectl: &Kubectl, cluster: &Value, args: &FenceArgs) -> Res
 
 /// Removes the annotation and, if requested, waits for the broker to become ready.
 pub(super) fn unfence(kubectl: &Kubectl, cluster: &Value, wait: &Wait) -> Result<(), Failure> {
+    if is_recovering(cluster) {
+        annotate(kubectl, cluster, &format!("{RECOVERY_ANNOTATION}-"))?;
+        return output::line(
+            "the nodes that the recovery has stopped will resume within two minutes",
+        );
+    }
     let Some(id) = fenced_broker(cluster) else { return Err(Failure::new("no broker is fenced")) };
     annotate(kubectl, cluster, &format!("{FENCE_ANNOTATION}-"))?;
     if !wait.is_wanted {
@@ -63,8 +69,13 @@ pub(super) fn check_no_other_fence(cluster: &Value, id: i64) -> Result<(), Failu
     Ok(())
 }
 
+/// Whether a recovery from snapshots is running, or was interrupted.
+pub(super) fn is_recovering(cluster: &Value) -> bool {
+    cluster["metadata"]["annotations"][RECOVERY_ANNOTATION].is_string()
+}
+
 /// Returns the broker id in the fence annotation.
-fn fenced_broker(cluster: &Value) -> Option<&str> {
+pub(super) fn fenced_broker(cluster: &Value) -> Option<&str> {
     cluster["metadata"]["annotations"][FENCE_ANNOTATION].as_str()
 }
 

@@ -9,7 +9,7 @@
 //! | `restart.rs`, `fence.rs` | request a rolling restart; keep a broker stopped |
 //! | `drain.rs` | moves load off a broker |
 //! | `remove.rs`, `replace.rs` | remove a broker; replace its volume |
-//! | `recover.rs` | recovers a quorum that has lost its majority |
+//! | `recover.rs`, `snapshots.rs` | recover a quorum that has lost its majority, or a cluster on restored volumes |
 //! | `connector.rs` | reaches a Connector's workers |
 //! | `target.rs` | makes commands shared with `klamm` connect to the selected Cluster |
 //! | `wait.rs` | waits for an operation to finish |
@@ -42,6 +42,7 @@ mod replace;
 mod report;
 mod restart;
 mod runner;
+mod snapshots;
 mod status;
 mod target;
 mod wait;
@@ -129,7 +130,7 @@ enum Command {
     Fence(fence::FenceArgs),
     /// Resume the fenced broker
     Unfence(Wait),
-    /// Rebuild the metadata quorum after most voters have lost their disks
+    /// Rebuild the metadata quorum after lost disks or a restore of snapshots
     Recover(recover::RecoverArgs),
     /// Upgrade the brokers to another image
     Upgrade(patch::UpgradeArgs),

@@ -1,5 +1,7 @@
 //! `kubectl klamm recover`: fences a surviving voter, runs `klamm cluster recover` on its volume, and starts it again.
 
+use std::process::Output;
+
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use operator::cluster::render::{FENCE_ANNOTATION, FENCED};
 use operator::kubernetes::objects::PodExt as _;
@@ -8,72 +10,99 @@ use serde_json::Value;
 use super::fence::{annotate, check_no_other_fence};
 use super::restart::pods_of;
 use super::runner::{Kubectl, check_owner, name_of, text};
+use super::snapshots;
 use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
 
-/// Rebuild the metadata quorum after most voters have lost their disks.
+/// Rebuild the metadata quorum after lost disks or a restore of snapshots.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The broker is restarted. Without --accept-data-loss, the command only shows its \
+    after_help = "After most voters have lost their disks, name a broker. It is restarted. Without \
+                  --accept-data-loss, the command only shows its \
                   metadata and exits with 1. Inspect each surviving voter, then recover the one \
                   with the highest term, then the highest metadata offset. Later metadata changes are lost, as \
-                  are records that were only on the lost disks."
+                  are records that were only on the lost disks.\n\nUse --from-snapshot after all \
+                  volumes were restored from snapshots. It stops all nodes, recovers the voter with \
+                  the newest metadata, and starts them again. The Cluster then takes over its \
+                  bucket, so the original must be gone. Without --accept-data-loss, it first asks \
+                  for confirmation."
 )]
 pub(super) struct RecoverArgs {
     /// Id of a voter whose disk survived
-    broker: i64,
+    #[arg(required_unless_present = "from_snapshot")]
+    pub(super) broker: Option<i64>,
+    /// The volumes were restored from snapshots; without a broker, use the newest voter
+    #[arg(long)]
+    from_snapshot: bool,
     /// Make this broker the only voter, accepting the loss of recent metadata changes
     #[arg(long)]
-    accept_data_loss: bool,
+    pub(super) accept_data_loss: bool,
     #[command(flatten)]
-    wait: Wait,
+    pub(super) wait: Wait,
 }
 
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RecoverArgs) -> Result<(), Failure> {
-    let pod = pods_of(cluster, &[args.broker])?.concat();
-    check_state(cluster)?;
-    check_access(kubectl, cluster, &pod, args.broker)?;
-    output::note(format_args!("stopping {pod}"));
-    restart(kubectl, cluster, &pod, args, true)?;
-    let result = kubectl.reload(cluster).and_then(|_| recover(kubectl, &pod, args));
-    output::note(format_args!("starting {pod}"));
-    restart(kubectl, cluster, &pod, args, false)?;
-    result?;
+    if cluster["spec"]["storage"]["ephemeral"] == true {
+        return Err(Failure::new("ephemeral storage cannot be recovered")
+            .hint("delete the Cluster and create it again"));
+    }
+    match args.broker.filter(|_| !args.from_snapshot) {
+        Some(broker) => recover_lost_majority(kubectl, cluster, broker, args)?,
+        None => snapshots::recover(kubectl, cluster, args)?,
+    }
     if !args.wait.is_wanted {
         return output::advice(
             "the brokers are rejoining; follow them with `kubectl klamm status`",
         );
     }
     args.wait.until_zero(1, "clusters", || {
-        Ok(u64::from(ready(&kubectl.reload(cluster)?)["reason"] != "Available"))
+        Ok(u64::from(condition(&kubectl.reload(cluster)?, "Ready")["reason"] != "Available"))
     })?;
     output::advice("the quorum is recovered; check the partitions with `kubectl klamm doctor`")
 }
 
-fn ready(cluster: &Value) -> &Value {
+fn recover_lost_majority(
+    kubectl: &Kubectl,
+    cluster: &Value,
+    broker: i64,
+    args: &RecoverArgs,
+) -> Result<(), Failure> {
+    let pod = pods_of(cluster, &[broker])?.concat();
+    check_state(cluster)?;
+    check_no_other_fence(cluster, broker)?;
+    check_access(kubectl, cluster, &pod)?;
+    output::note(format_args!("stopping {pod}"));
+    restart(kubectl, cluster, &pod, Some(broker), &args.wait)?;
+    let flags = Vec::from_iter(args.accept_data_loss.then_some("--accept-data-loss"));
+    let result = kubectl.reload(cluster).and_then(|_| recover(kubectl, &pod, &flags));
+    output::note(format_args!("starting {pod}"));
+    restart(kubectl, cluster, &pod, None, &args.wait)?;
+    result
+}
+
+pub(super) fn condition<'a>(cluster: &'a Value, type_: &str) -> &'a Value {
     let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.find(|it| it["type"] == "Ready").unwrap_or(&Value::Null)
+    conditions.find(|it| it["type"] == type_).unwrap_or(&Value::Null)
 }
 
 fn check_state(cluster: &Value) -> Result<(), Failure> {
-    if cluster["spec"]["storage"]["ephemeral"] == true {
-        return Err(Failure::new("ephemeral storage cannot be recovered")
-            .hint("delete the Cluster and create it again"));
-    }
-    let reason = text(&ready(cluster)["reason"]);
+    let reason = text(&condition(cluster, "Ready")["reason"]);
     // A single broker with corrupt metadata fails to start.
     let is_single = cluster["status"]["brokers"].as_array().is_some_and(|it| it.len() == 1);
     if reason == "QuorumLost" || (is_single && ["InvalidConfig", "BrokerDown"].contains(&reason)) {
         return Ok(());
     }
+    let hint = match reason {
+        "RestoredFromSnapshot" => "use `kubectl klamm recover --from-snapshot`",
+        _ => "voters that are merely down must be brought back; see `kubectl klamm doctor`",
+    };
     Err(Failure::new(format!("Cluster {} reports {reason}, not QuorumLost", name_of(cluster)))
-        .hint("voters that are merely down must be brought back; see `kubectl klamm doctor`"))
+        .hint(hint))
 }
 
-/// Fails before anything is changed if a later step would fail, or would disturb other work.
-fn check_access(kubectl: &Kubectl, cluster: &Value, pod: &str, broker: i64) -> Result<(), Failure> {
-    check_no_other_fence(cluster, broker)?;
+/// Fails before anything is changed if a later step would fail, or the pod is another application's.
+pub(super) fn check_access(kubectl: &Kubectl, cluster: &Value, pod: &str) -> Result<(), Failure> {
     kubectl
         .get_as::<Pod>(&["pod", pod, "--ignore-not-found"])?
         .iter()
@@ -96,43 +125,74 @@ fn restart(
     kubectl: &Kubectl,
     cluster: &Value,
     pod: &str,
-    args: &RecoverArgs,
-    is_fenced: bool,
+    fence: Option<i64>,
+    wait: &Wait,
 ) -> Result<(), Failure> {
-    let change = if is_fenced { format!("={}", args.broker) } else { "-".to_owned() };
+    let change = fence.map_or("-".to_owned(), |id| format!("={id}"));
     annotate(kubectl, cluster, &format!("{FENCE_ANNOTATION}{change}"))?;
-    args.wait.until_zero(1, "settings", || {
-        let files = kubectl
-            .get_as::<ConfigMap>(&["configmap", &format!("{}-brokers", name_of(cluster))])?;
-        let file = files.first().and_then(|it| it.data.as_ref()?.get(&format!("{pod}.properties")));
-        let has_fence = file.is_some_and(|it| it.contains(FENCED));
-        Ok(u64::from(has_fence != is_fenced))
-    })?;
-    kubectl.reload(cluster)?;
+    wait_for_settings(kubectl, cluster, &[pod], fence.is_some(), wait)?;
     kubectl.run(&["delete", "pod", pod, "--ignore-not-found"])?;
-    if !is_fenced {
+    if fence.is_none() {
         return Ok(());
     }
-    args.wait.until_zero(1, "pods", || {
-        let pods = kubectl.get_as::<Pod>(&["pod", pod, "--ignore-not-found"])?;
-        Ok(u64::from(!pods.iter().any(|it| it.phase() == Some("Running"))))
+    wait_for_pods(kubectl, &[pod], wait, |pod| pod.phase() == Some("Running"))
+}
+
+/// Waits until the operator has written the fence into the settings of `pods`, or removed it.
+pub(super) fn wait_for_settings(
+    kubectl: &Kubectl,
+    cluster: &Value,
+    pods: &[&str],
+    is_fenced: bool,
+    wait: &Wait,
+) -> Result<(), Failure> {
+    wait.until_zero(1, "settings", || {
+        let files = kubectl
+            .get_as::<ConfigMap>(&["configmap", &format!("{}-brokers", name_of(cluster))])?;
+        let has_fence = |pod: &str| {
+            let file =
+                files.first().and_then(|it| it.data.as_ref()?.get(&format!("{pod}.properties")));
+            file.is_some_and(|it| it.contains(FENCED))
+        };
+        Ok(u64::from(pods.iter().any(|pod| has_fence(pod) != is_fenced)))
+    })?;
+    kubectl.reload(cluster).map(drop)
+}
+
+/// Waits until all of `pods` exist and are `is_done`.
+pub(super) fn wait_for_pods(
+    kubectl: &Kubectl,
+    pods: &[&str],
+    wait: &Wait,
+    is_done: impl Fn(&Pod) -> bool,
+) -> Result<(), Failure> {
+    wait.until_zero(pods.len() as u64, "pods", || {
+        let found = kubectl.get_as::<Pod>(&[&["pod", "--ignore-not-found"], pods].concat())?;
+        Ok((pods.len() - found.iter().filter(|it| is_done(it)).count()) as u64)
     })
 }
 
 /// Runs `klamm cluster recover` in the pod. The data directory's lock makes this fail if the broker
 /// is still running.
-fn recover(kubectl: &Kubectl, pod: &str, args: &RecoverArgs) -> Result<(), Failure> {
+pub(super) fn run_in_pod(kubectl: &Kubectl, pod: &str, flags: &[&str]) -> Result<Output, Failure> {
     let mut command = vec!["exec", pod, "-c", "broker", "--", "/usr/bin/klamm"];
     command.extend(["cluster", "recover", "--data-dir", "/data/klamm"]);
-    command.extend(args.accept_data_loss.then_some("--accept-data-loss"));
-    let finished = kubectl.spawn(&command)?.wait_with_output().map_err(Failure::new)?;
+    command.extend(flags);
+    kubectl.spawn(&command)?.wait_with_output().map_err(Failure::new)
+}
+
+/// Like [`run_in_pod`], and shows the result.
+pub(super) fn recover(kubectl: &Kubectl, pod: &str, flags: &[&str]) -> Result<(), Failure> {
+    let finished = run_in_pod(kubectl, pod, flags)?;
     output::line(String::from_utf8_lossy(&finished.stdout).trim_end())?;
     let stderr = String::from_utf8_lossy(&finished.stderr);
     stderr.lines().filter(|it| it.starts_with("warning: ")).for_each(output::note);
-    if finished.status.success() {
-        return Ok(());
-    }
+    if finished.status.success() { Ok(()) } else { Err(failure_in_pod(&stderr)) }
+}
+
+/// Returns the error that a command in a pod has printed.
+pub(super) fn failure_in_pod(stderr: &str) -> Failure {
     let line = |prefix| stderr.lines().find_map(|it| it.strip_prefix(prefix));
-    Err(Failure::new(line("error: ").unwrap_or(stderr.trim()))
-        .hint(line("hint: ").unwrap_or("see `kubectl klamm status`")))
+    Failure::new(line("error: ").unwrap_or(stderr.trim()))
+        .hint(line("hint: ").unwrap_or("see `kubectl klamm status`"))
 }

@@ -32,6 +32,8 @@ pub(super) struct DesiredBrokers {
     pub(super) config: BTreeMap<String, String>,
     /// The id of the cluster to restore from a bucket, if any.
     pub(super) restored_cluster_id: Option<String>,
+    /// Whether the Cluster starts from another one's volumes.
+    pub(super) is_clone: bool,
     /// The names of the client listeners if the Cluster uses security; otherwise empty.
     pub(super) secured_listeners: Vec<String>,
     /// Whether the brokers are spread over three made-up racks.
@@ -56,13 +58,13 @@ impl DesiredBrokers {
         if spec.schema_registry.is_some() {
             config.insert("klamm.schema.registry.enable".to_owned(), "true".to_owned());
         }
-        let restored_cluster_id =
-            spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());
+        let restored_cluster_id = spec.bucket_source().map(|it| it.cluster_id.clone());
         Self {
             count,
             storage_bytes,
             config,
             restored_cluster_id,
+            is_clone: spec.clone_of().is_some(),
             secured_listeners: Vec::new(),
             has_racks: spec.rack.is_some(),
         }
@@ -265,6 +267,7 @@ mod tests {
             storage_bytes: 1 << 30,
             config,
             restored_cluster_id: None,
+            is_clone: false,
             secured_listeners: Vec::new(),
         }
     }

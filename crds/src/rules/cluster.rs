@@ -10,12 +10,13 @@ use crate::security::AuthenticationType;
 use crate::tiering::BucketEncryption;
 
 /// Broker settings that the operator derives from the Cluster, and that `config` must not set.
-pub const MANAGED_SETTINGS: [&str; 12] = [
+pub const MANAGED_SETTINGS: [&str; 13] = [
     "advertised.listeners",
     "broker.id",
     "broker.rack",
     "controller.listener.names",
     "controller.quorum.voters",
+    "klamm.clone.of",
     "klamm.cluster.id",
     "klamm.formation",
     "listeners",
@@ -68,8 +69,8 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     Rule {
         field: ".config",
         cel: "!has(self.config) || ['advertised.listeners', 'broker.id', 'broker.rack', \
-              'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', \
-              'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', \
+              'controller.listener.names', 'controller.quorum.voters', 'klamm.clone.of', \
+              'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', \
               'process.roles'].all(key, !(key in self.config))",
         message: "contains a setting that the operator manages (ids, roles, listeners, log \
                   directories); hint: remove it",
@@ -154,25 +155,48 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     },
     Rule {
         field: ".bootstrap",
-        cel: "!has(self.bootstrap) || has(self.tieredStorage)",
+        cel: "!has(self.bootstrap) || has(self.bootstrap.fromBucket) != has(self.bootstrap.fromVolumes)",
+        message: "must set exactly one of fromBucket and fromVolumes",
+        predicate: Predicate::Always(|new| {
+            new.bootstrap.is_none() || new.bucket_source().is_some() != new.clone_of().is_some()
+        }),
+    },
+    Rule {
+        field: ".bootstrap",
+        cel: "!has(self.bootstrap) || !has(self.bootstrap.fromBucket) || has(self.tieredStorage)",
         message: "requires a bucket to restore from; hint: set tieredStorage",
-        predicate: Predicate::Always(|new| new.bootstrap.is_none() || new.tiered_storage.is_some()),
+        predicate: Predicate::Always(|new| {
+            new.bucket_source().is_none() || new.tiered_storage.is_some()
+        }),
+    },
+    Rule {
+        field: ".bootstrap",
+        cel: "!has(self.bootstrap) || !has(self.bootstrap.fromVolumes) || \
+              !has(self.storage.ephemeral) || !self.storage.ephemeral",
+        message: "requires claims to start from; hint: remove storage.ephemeral",
+        predicate: Predicate::Always(|new| new.clone_of().is_none() || !new.storage.ephemeral),
     },
     Rule {
         field: ".bootstrap",
         cel: "has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || \
+              (has(self.bootstrap.fromVolumes) == has(oldSelf.bootstrap.fromVolumes) && \
+              (!has(self.bootstrap.fromVolumes) || \
+              self.bootstrap.fromVolumes.clusterId == oldSelf.bootstrap.fromVolumes.clusterId) && \
+              has(self.bootstrap.fromBucket) == has(oldSelf.bootstrap.fromBucket) && \
+              (!has(self.bootstrap.fromBucket) || \
               (self.bootstrap.fromBucket.clusterId == oldSelf.bootstrap.fromBucket.clusterId && \
               (has(self.bootstrap.fromBucket.mode) && \
               self.bootstrap.fromBucket.mode == 'ReadOnly') == \
               (has(oldSelf.bootstrap.fromBucket.mode) && \
-              oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))",
+              oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))))",
         message: "is immutable, except for takeover; hint: restore into a second Cluster",
         predicate: Predicate::OnUpdate(|new, old| {
             let restore_source = |spec: &ClusterSpec| {
-                let from_bucket = spec.bootstrap.as_ref().map(|it| &it.from_bucket);
-                from_bucket.map(|it| (it.cluster_id.clone(), it.mode))
+                spec.bucket_source().map(|it| (it.cluster_id.clone(), it.mode))
             };
-            restore_source(new) == restore_source(old)
+            new.bootstrap.is_some() == old.bootstrap.is_some()
+                && restore_source(new) == restore_source(old)
+                && new.clone_of() == old.clone_of()
         }),
     },
     Rule {

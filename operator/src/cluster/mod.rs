@@ -13,6 +13,7 @@ use crate::platform::{Limits, RunningBrokers, RunningNode};
 
 mod apply;
 mod bucket_status;
+pub(crate) mod copied_volumes;
 mod node_loss;
 mod observe;
 mod plan;

@@ -8,7 +8,7 @@ use crds::cluster::{
 use crds::conditions::{self, Condition, READY, RECONCILING, STALLED};
 use crds::{Cluster, ClusterStatus};
 
-use super::{Observed, Outcome, Plan, scale, upgrade};
+use super::{Observed, Outcome, Plan, copied_volumes, scale, upgrade};
 use crate::kafka::RejectionKind;
 use crate::now::Now;
 use crate::platform::{
@@ -45,6 +45,9 @@ pub fn status(
     status.listeners = observed.running.as_ref().map(|it| it.listeners.clone()).unwrap_or_default();
     status.selector = observed.running.as_ref().and_then(|it| it.selector.clone());
     let (reason, message) = ready_reason(cluster, observed, plan, outcome, ready_ids.len());
+    let has_pods = observed.running.as_ref().is_some_and(|it| !it.nodes.is_empty());
+    let (reason, message) =
+        if has_pods { copied_volumes::translate(reason, message) } else { (reason, message) };
     let console = observed.running.as_ref().and_then(|it| it.console.as_ref()).map(console_reason);
     let unready_console =
         console.clone().filter(|(reason, _)| *reason != ClusterReason::ConsoleAvailable);
@@ -423,6 +426,7 @@ fn set_conditions(
         | R::InvalidSpec
         | R::Forbidden
         | R::QuorumLost
+        | R::RestoredFromSnapshot
         | R::PodRejected
         | R::VolumeUnavailable => (false, false, true),
         R::Paused | R::Fenced => (status.ready_replicas > 0, false, false),

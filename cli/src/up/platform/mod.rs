@@ -278,6 +278,11 @@ impl LocalPlatform {
         dir: &Path,
         desired: &DesiredBrokers,
     ) -> Result<BTreeMap<i32, LocalBroker>, BrokerFailure> {
+        if desired.is_clone {
+            let reason = "bootstrap.fromVolumes needs Kubernetes; hint: run `klamm broker` on the \
+                          copied directory, with klamm.clone.of set to the original's cluster id";
+            return Err(BrokerFailure::InvalidSpec(reason.to_owned()));
+        }
         if desired.count > 1 && !self.command_line.has_fixed_port() {
             let reason =
                 "multiple brokers need consecutive ports; hint: give --listen a port other than 0";

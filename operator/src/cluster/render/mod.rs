@@ -56,7 +56,7 @@ pub(crate) use node_addresses::{ADDRESS_TYPES_ANNOTATION, address_annotation};
 pub use nodes::{Node, assign_voters, nodes, pod_name};
 pub(crate) use overrides::{PodTemplate, claim_metadata, pod_metadata, template_conflict};
 pub use settings::{
-    dynamic_config, fenced_broker, has_replication_defaults, storage_limit, supports_replication,
+    dynamic_config, has_replication_defaults, is_fenced, storage_limit, supports_replication,
     translate_bucket_message,
 };
 
@@ -74,6 +74,8 @@ pub const CLUSTER_LABEL: &str = "klamm.io/cluster";
 pub const POOL_LABEL: &str = "klamm.io/pool";
 /// The label with the ID of the cluster whose data a volume holds.
 pub const CLUSTER_ID_LABEL: &str = "klamm.io/cluster-id";
+/// On a claim whose cluster ID label is that of a clone: the ID of the original.
+pub const CLONE_OF_ANNOTATION: &str = "klamm.io/clone-of";
 /// The label that marks a volume's cluster as formed, so that empty brokers do not form a second
 /// one.
 pub const FORMED_LABEL: &str = "klamm.io/formed";
@@ -87,6 +89,8 @@ pub const SETTINGS_ANNOTATION: &str = "klamm.io/settings";
 pub const RESTART_ANNOTATION: &str = "klamm.io/restart";
 /// On a Cluster: the ID of a broker to keep stopped.
 pub const FENCE_ANNOTATION: &str = "klamm.io/fence";
+/// On a Cluster: the IDs of the nodes that a recovery keeps stopped, separated by commas.
+pub const RECOVERY_ANNOTATION: &str = "klamm.io/recovery-fence";
 /// A key in a broker's properties file. If `true`, the process only responds to probes.
 /// `klamm broker` reads it itself; it is not a broker setting, because no broker is started.
 pub const FENCED: &str = "klamm.fenced";

@@ -14,7 +14,8 @@ use serde::Deserialize as _;
 
 use super::fnv::Fnv;
 use super::{
-    FENCE_ANNOTATION, FENCED, FORWARD_PORT, HTTP_PORT, INTERNAL_PORT, Node, RenderContext,
+    FENCE_ANNOTATION, FENCED, FORWARD_PORT, HTTP_PORT, INTERNAL_PORT, Node, RECOVERY_ANNOTATION,
+    RenderContext,
 };
 use crate::security::settings::{Layout, broker_settings};
 
@@ -69,10 +70,13 @@ pub fn dynamic_config(cluster: &Cluster) -> BTreeMap<String, String> {
     cluster.spec.broker_config().iter().filter_map(canonical).collect()
 }
 
-/// Returns the ID of the broker to keep stopped, if any. Only one is supported: a second one that
-/// crashed before it was safe to stop would stay down too.
-pub fn fenced_broker(cluster: &Cluster) -> Option<i32> {
-    cluster.metadata.annotations.as_ref()?.get(FENCE_ANNOTATION)?.trim().parse().ok()
+/// Whether node `id` is to be kept stopped. For maintenance, only one can be: a second one that
+/// crashed before it was safe to stop would stay down too. A recovery stops all of them.
+pub fn is_fenced(cluster: &Cluster, id: i32) -> bool {
+    let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
+    let is_this_node = |text: &str| text.trim().parse() == Ok(id);
+    annotation(FENCE_ANNOTATION).is_some_and(|it| is_this_node(it))
+        || annotation(RECOVERY_ANNOTATION).is_some_and(|it| it.split(',').any(is_this_node))
 }
 
 /// Rewrites a broker's message about the bucket to name Cluster fields and Kubernetes objects,
@@ -192,7 +196,7 @@ fn node_settings(ctx: &RenderContext<'_>, node: &Node) -> BTreeMap<String, Strin
     let starts_empty = ctx.cluster.spec.storage.ephemeral && ctx.nodes.len() == 1;
     let formation = if ctx.inputs.is_formed && !starts_empty { "join" } else { "initial" };
     set("klamm.formation", formation.to_owned());
-    if fenced_broker(ctx.cluster) == Some(node.id) {
+    if is_fenced(ctx.cluster, node.id) {
         set(FENCED, "true".to_owned());
     }
     if let Ok(bytes) = capacity(ctx, node).bytes() {

@@ -65,6 +65,10 @@ impl Kubernetes {
                 .merge(&claim, json!({ "metadata": { "labels": claim.metadata.labels } }))
                 .await?;
         }
+        let claims = volumes::copies::claims_to_adopt(cluster, &self.cache.borrow());
+        for (claim, metadata) in claims {
+            self.writer.merge(&*claim, json!({ "metadata": metadata })).await?;
+        }
         let claims = volumes::claims_without_formed_label(cluster, &self.cache.borrow());
         for claim in claims {
             self.writer.set_label(&*claim, render::FORMED_LABEL).await?;

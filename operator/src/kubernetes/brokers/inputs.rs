@@ -65,22 +65,16 @@ fn observed_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
             terminating.len()
         )
     });
-    let label = |name: &str| claims.iter().find_map(|it| it.label(name)).map(str::to_owned);
-    let status_id = cluster.status.as_ref().and_then(|status| status.cluster_id.clone());
-    let claims_id = label(render::CLUSTER_ID_LABEL);
-    let restored_id = cluster.spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());
-    let is_formed = status_id.is_some() || label(render::FORMED_LABEL).is_some();
-    let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
+    // Without a copy of the original's metadata, a clone must not form an empty cluster.
+    let is_formed = cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
+        || claims.iter().any(|it| it.label(render::FORMED_LABEL).is_some())
+        || cluster.spec.clone_of().is_some();
     let files = cache.get::<ConfigMap>(&key.namespace, &format!("{}-brokers", key.name));
     let had_replication_defaults =
         files.is_some_and(|files| render::has_replication_defaults(&files));
     let sets = cache.list_dynamic(WatchedKind::StatefulSet, &key);
     RenderInputs {
-        // The volumes' label takes precedence, because they may be older than this Cluster.
-        cluster_id: claims_id
-            .or(status_id)
-            .or(restored_id)
-            .unwrap_or_else(|| cluster_id_from_uid(uid)),
+        cluster_id: cluster_id(cluster, cache),
         is_formed,
         external_addresses: external_addresses(&effective_cluster(cluster, cache), cache),
         deployed_listeners: cache
@@ -100,6 +94,26 @@ fn observed_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
         is_small_cluster: !had_replication_defaults
             && !render::supports_replication(&render::nodes(&cluster.spec)),
         ..RenderInputs::default()
+    }
+}
+
+/// Returns the ID that the Cluster's brokers have or get.
+pub(in crate::kubernetes) fn cluster_id(cluster: &Cluster, cache: &Cache) -> String {
+    let original = cluster.spec.clone_of();
+    let mut claims =
+        if cluster.spec.storage.ephemeral { Vec::new() } else { cache.claims(cluster) };
+    claims.retain(|claim| !claim.is_terminating());
+    // A clone's claims may have been restored with the labels of another cluster.
+    claims
+        .retain(|it| original.is_none() || it.annotation(render::CLONE_OF_ANNOTATION) == original);
+    let claims_id = claims.iter().find_map(|it| it.label(render::CLUSTER_ID_LABEL));
+    let status_id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
+    let restored_id = cluster.spec.bucket_source().map(|it| it.cluster_id.as_str());
+    // The volumes' label takes precedence, because they may be older than this Cluster.
+    let mut known = [claims_id, status_id, restored_id].into_iter().flatten();
+    match known.find(|id| Some(*id) != original) {
+        Some(id) => id.to_owned(),
+        None => cluster_id_from_uid(cluster.metadata.uid.as_deref().unwrap_or_default()),
     }
 }
 

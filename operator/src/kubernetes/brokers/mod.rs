@@ -15,7 +15,7 @@ mod inputs;
 mod ordinals;
 mod running;
 
-pub(super) use inputs::{has_no_workload, image};
+pub(super) use inputs::{cluster_id, has_no_workload, image};
 pub(super) use ordinals::effective_cluster;
 
 impl Kubernetes {
@@ -40,6 +40,9 @@ impl Kubernetes {
         }
         let cache = self.cache.borrow();
         if let Some(message) = volumes::orphaned_volumes_error(cluster, &cache) {
+            return Err(message);
+        }
+        if let Some(message) = volumes::copies::in_use_error(cluster, &cache) {
             return Err(message);
         }
         let (feasible, wait_reason) = ordinals::without_conflicting_pools(cluster, &cache)?;
@@ -116,6 +119,7 @@ impl Kubernetes {
                 && volumes::unlabeled_claims(cluster, &cache).is_empty()
                 && cache.stateful_sets(cluster).iter().all(|set| set.is_observed())
                 && volumes::unwatched_claims(cluster, &cache).is_empty()
+                && volumes::copies::claims_to_adopt(cluster, &cache).is_empty()
                 && obsolete.is_empty()
                 && unmarked.is_empty()
                 && node_addresses::unresolved(cluster, &cache).is_empty()

@@ -42,7 +42,7 @@ pub(super) fn running_brokers(
         let without_pod = RunningNode {
             id: node.id,
             is_broker: node.is_broker(),
-            is_fenced: render::fenced_broker(cluster) == Some(node.id),
+            is_fenced: render::is_fenced(cluster, node.id),
             is_leaving: !declared_nodes.iter().any(|it| it.id == node.id),
             pod_state: if set.is_some() { PodState::Missing } else { PodState::Unclaimed },
             storage_limit: claim

@@ -27,6 +27,11 @@ pub(in crate::kubernetes) fn failure(pod: &Pod) -> Option<(u8, BrokerFailure)> {
         if FATAL_WAITING_REASONS.contains(&reason) {
             return Some((3, BrokerFailure::Down(format!("{name}: {reason}: {message}"))));
         }
+        // This does not wait for a crash loop, and lasts through the attempts to start.
+        let log = broker.latest_exit().and_then(|it| it.message.as_deref());
+        if let Some(error) = log.and_then(super::exit::copied_disk).filter(|_| !pod.is_ready()) {
+            return Some((5, BrokerFailure::Down(format!("{name}: {error}"))));
+        }
         if reason == CRASH_LOOP {
             if oom_kill(pod).is_some() {
                 return Some((3, BrokerFailure::Down(oom_message(pod))));

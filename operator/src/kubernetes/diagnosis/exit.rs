@@ -2,6 +2,7 @@
 
 use error_report::ErrorReport;
 
+use crate::cluster::copied_volumes;
 use crate::platform::{BrokerExit, BrokerFailure};
 
 /// The prefix of the log line in which a broker reports its fatal error.
@@ -50,6 +51,13 @@ pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailur
     }
 }
 
+/// Returns the error with its hint, if the broker has stopped because its disk is a copy.
+pub(in crate::kubernetes) fn copied_disk(log: &str) -> Option<String> {
+    let last = |prefix| log.lines().rev().find_map(|line| line.strip_prefix(prefix));
+    let hint = last("hint: ").filter(|hint| copied_volumes::is_about_a_copy(hint))?;
+    Some(format!("{}; hint: {hint}", last(ERROR_PREFIX)?))
+}
+
 fn exit_kind(log: &str, cause: &str) -> BrokerExit {
     for kind in [BrokerExit::Failed, BrokerExit::InvalidConfig] {
         if log.lines().any(|line| line == kind.log_line()) {
@@ -66,6 +74,13 @@ fn exit_kind(log: &str, cause: &str) -> BrokerExit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copied_disk_keeps_its_hint() {
+        let log = "exit reason: Failed\nerror: older\nhint: run `a --from-snapshot`\n";
+        assert_eq!(copied_disk(log).unwrap(), "older; hint: run `a --from-snapshot`");
+        assert_eq!(copied_disk("error: corrupt\nhint: repair it\n"), None);
+    }
 
     #[test]
     fn only_a_rejected_setting_is_classified_as_invalid_config() {

@@ -165,8 +165,8 @@ impl SecurityPlatform for Kubernetes {
             let name = node.pod(&key.name);
             let pod = pods.iter().find(|pod| pod.name() == name).cloned();
             // A fenced broker reads the current files when it resumes.
-            let is_fenced = render::fenced_broker(cluster) == Some(node.id)
-                && !pod.as_deref().is_some_and(Pod::is_ready);
+            let is_fenced =
+                render::is_fenced(cluster, node.id) && !pod.as_deref().is_some_and(Pod::is_ready);
             (!is_fenced).then_some(async move { (name, self.report(pod.as_deref()).await) })
         });
         let requests = futures_util::future::join_all(requests);

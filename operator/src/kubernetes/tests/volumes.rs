@@ -52,6 +52,62 @@ fn formed_volumes_that_no_broker_would_mount_block_the_cluster() {
     });
 }
 
+const ORIGINAL_ID: &str = "b2xkLW9sZC1vbGQtb2xkLQ";
+
+/// Stores a claim that was restored with the labels of the cluster [`ORIGINAL_ID`].
+fn restore_claim(fixture: &Fixture) {
+    let mut labels = managed_labels();
+    labels["klamm.io/cluster-id"] = json!(ORIGINAL_ID);
+    labels["klamm.io/formed"] = json!("true");
+    fixture.server.put(WatchedKind::Claim, claim(&json!({ "labels": labels })));
+}
+
+#[test]
+fn a_clone_never_has_the_id_on_the_restored_claims() {
+    for (declared, is_adopted) in [(ORIGINAL_ID, true), ("bWlzdHlwZWQtbWlzdHlwZQ", false)] {
+        run(async |mut fixture| {
+            restore_claim(&fixture);
+            let bootstrap = json!({ "fromVolumes": { "clusterId": declared } });
+            fixture.declare(&spec_with(json!({ "bootstrap": bootstrap })));
+            fixture.settle().await;
+            let id = fixture.kubernetes.cluster_id(&fixture.cluster()).unwrap();
+            assert!(id != ORIGINAL_ID && id != declared, "{id}");
+            let files = fixture.server.object(WatchedKind::ConfigMap, "demo-brokers").unwrap();
+            let file = files["data"]["demo-0.properties"].as_str().unwrap();
+            let expected =
+                format!("klamm.clone.of={declared}\nklamm.cluster.id={id}\nklamm.formation=join\n");
+            assert!(file.contains(&expected), "{file}");
+            let claim = fixture.server.object(WatchedKind::Claim, "data-demo-0").unwrap();
+            let label = &claim["metadata"]["labels"]["klamm.io/cluster-id"];
+            assert_eq!(label, if is_adopted { id.as_str() } else { ORIGINAL_ID });
+
+            let mut recreated = fixture.cluster();
+            recreated.metadata.uid = Some("01234567-89ab-cdef-0123-456789abcdef".to_owned());
+            assert_eq!(fixture.kubernetes.cluster_id(&recreated) == Some(id), is_adopted);
+        });
+    }
+}
+
+#[test]
+fn copies_of_a_running_clusters_volumes_get_no_pods() {
+    run(async |mut fixture| {
+        let kind = WatchedKind::Resource(Kind::Cluster);
+        let mut original = resource("Cluster", "live", &three_brokers());
+        original["status"] = json!({ "clusterId": ORIGINAL_ID });
+        fixture.server.put(kind, original.clone());
+        restore_claim(&fixture);
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        assert_eq!(fixture.server.object(WatchedKind::StatefulSet, "demo"), None);
+        let ready = fixture.condition("Ready");
+        assert!(ready.contains("copies of those of Cluster shop/live; hint:"), "{ready}");
+        original["spec"]["hibernated"] = json!(true);
+        fixture.server.put(kind, original);
+        fixture.settle().await;
+        assert!(fixture.server.object(WatchedKind::StatefulSet, "demo").is_some());
+    });
+}
+
 /// Returns the first broker's claim, which is bound and requests 1Gi.
 fn claim(metadata: &Value) -> Value {
     let mut claim = json!({

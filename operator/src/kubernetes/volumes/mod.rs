@@ -1,5 +1,6 @@
 //! Expansion, replacement and deletion of the brokers' volumes.
 
+pub(super) mod copies;
 pub(super) mod reclaim_policy;
 
 use std::rc::Rc;
