@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::Resource;
+use diagnostics::facts::startup;
 use diagnostics::facts::status::gather;
 use diagnostics::facts::{Facts, ResourceFacts, http, listeners};
 
@@ -33,7 +34,11 @@ impl CollectArgs {
             output::progress(self.watch.as_secs(), "s: sampling throughput and group progress");
         let on_progress = |elapsed: Duration| bar.set_position(elapsed.as_secs());
         let facts = session::run(async {
-            Ok(gather(&session::observer(&self.connect)?, self.watch, on_progress).await?)
+            let admin = session::observer(&self.connect)?;
+            match gather(&admin, self.watch, on_progress).await {
+                Ok(facts) => Ok(facts),
+                Err(error) => Err(startup_failure(admin.cluster()).await.unwrap_or(error.into())),
+            }
         });
         bar.finish_and_clear();
         facts
@@ -50,6 +55,16 @@ impl CollectArgs {
             Ok((facts, pages))
         })
     }
+}
+
+/// Describes what the first bootstrap server that runs without serving waits for.
+async fn startup_failure(cluster: &client::Cluster) -> Option<Failure> {
+    for address in &cluster.options().bootstrap {
+        if let Some(wait) = startup::wait_of(cluster, address).await {
+            return Some(Failure::new(format!("{address} runs, but does not serve: {wait}")));
+        }
+    }
+    None
 }
 
 /// Adds the resources of the `klamm up` that runs this cluster, if it is on this machine.

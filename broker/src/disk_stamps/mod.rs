@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use engine::BrokerId;
 use engine::disk_history::{BucketVerdict, StoredStamp, judge_stored_stamp};
+use engine::metadata::ClusterIncarnation;
 use wire::private::stamps::{DiskStamp, Stamps};
 use wire::{TaggedFields, Uuid};
 use world::sync::lock;
@@ -33,6 +34,8 @@ pub(crate) enum CopyError {
     BehindCluster,
     /// The bucket has seen a later state of this disk.
     BehindBucket,
+    /// Another copy of this disk was recovered before. It takes this many more recoveries to succeed it.
+    RecoveredBefore(u64),
     /// This node has seen a later state of the disk of this quorum leader.
     AheadOfCluster(BrokerId),
 }
@@ -60,6 +63,11 @@ impl CopyError {
                 "{path} is an older copy of this node's disk, such as a snapshot, and the bucket has \
                  newer data; hint: to continue the cluster from snapshots, stop all nodes and run \
                  {recover} on the voter with the newest one; {clone}"
+            ),
+            Self::RecoveredBefore(count) => format!(
+                "{path} is from a snapshot that has been restored before, and the bucket belongs to \
+                 that restore; hint: stop all nodes and repeat {recover} on the same voter \
+                 (runs needed: {count})"
             ),
             Self::AheadOfCluster(leader) => format!(
                 "{path} is newer than the running cluster, whose node {leader} has started from an \
@@ -227,7 +235,11 @@ impl DiskStamps {
     }
 
     /// Compares this disk with its stamp in the bucket.
-    pub(crate) fn judge(&self, stored: Option<&StoredStamp>, incarnation: Uuid) -> BucketVerdict {
+    pub(crate) fn judge(
+        &self,
+        stored: Option<&StoredStamp>,
+        incarnation: ClusterIncarnation,
+    ) -> BucketVerdict {
         judge_stored_stamp(stored, &lock(&self.state).content.history, self.process, incarnation)
     }
 
@@ -248,7 +260,7 @@ impl DiskStamps {
         match error {
             CopyError::InUse(_) => markers::mark_as_copy(disk, &self.dir),
             CopyError::BehindCluster => markers::mark_for_rejoin(disk, &self.dir, self.directory),
-            CopyError::AheadOfCluster(_) => Ok(()),
+            CopyError::AheadOfCluster(_) | CopyError::RecoveredBefore(_) => Ok(()),
             CopyError::BehindBucket => {
                 // Otherwise the stamps of a crash loop would push out those that show the copy's age.
                 let _writing = lock(&self.writing);

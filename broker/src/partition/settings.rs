@@ -101,6 +101,11 @@ impl Settings {
         self.tier.is_some() || self.log.tiering.is_some()
     }
 
+    /// Whether the cluster is a clone, whose manifests are those of its original.
+    pub(crate) fn is_clone(&self) -> bool {
+        self.only_reads_bucket && !self.is_read_only
+    }
+
     /// Whether the leader uploads segments.
     pub(super) fn is_upload_enabled(&self) -> bool {
         self.log.tiering.is_some_and(|tiering| tiering.copy_enabled) && !self.only_reads_bucket

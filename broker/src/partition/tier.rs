@@ -109,7 +109,11 @@ impl Partition {
     /// Advances a leader's log start to the manifest pointer's, up to the high watermark. The
     /// returned job deletes the segments below it.
     pub(crate) fn follow_remote_start(&mut self) -> Option<RemoveJob> {
-        let start = self.settings.tier.filter(|_| self.is_leader())?.start;
+        let mut start = self.settings.tier.filter(|_| self.is_leader())?.start;
+        if self.settings.is_clone() {
+            // What the original has deleted stays on a clone's disks.
+            start = start.min(self.log.local_start());
+        }
         if start > self.log.state().start() { self.advance_start(start) } else { None }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::metadata::SCHEMA_REGISTRY;
+use engine::metadata::recovery_count;
 use engine::{BrokerId, Offset};
 use schemas::registry::State;
 use tokio::sync::mpsc;
@@ -102,7 +103,7 @@ impl Follower<'_> {
                 Bytes::new()
             };
         }
-        state.reach_end(position.epoch, log::truncation_epoch(&node.state().image));
+        log::reach_end(&mut state, position.epoch, &node.state().image);
         if leader == node.id {
             self.store_gap(&state, position);
         }
@@ -113,7 +114,7 @@ impl Follower<'_> {
 
     /// Stores the IDs that are skipped for a gap in the log. If that fails, the next poll repeats it.
     fn store_gap(&self, state: &State, end: Position) {
-        let restores = log::restores(&self.registry.node.state().image);
+        let restores = recovery_count(&self.registry.node.state().image);
         if let Some(record) = state.record_for_gap(restores)
             && self.registry.check_writable().is_ok()
         {

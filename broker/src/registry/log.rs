@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::LeaderEpoch;
+use engine::metadata::epochs_between;
 use engine::metadata::{Image, SCHEMA_REGISTRY};
 use engine::{BrokerId, Offset, TopicId};
 use schemas::registry::Record;
@@ -63,17 +65,12 @@ pub(super) fn leader(node: &Node) -> Available<(BrokerId, Position)> {
     result.ok_or(Unavailable::NoLeader)
 }
 
-/// The first leader epoch after the log was last shortened.
-pub(super) fn truncation_epoch(image: &Image) -> Option<i32> {
-    Some(image.topic(SCHEMA_REGISTRY)?.partition(0)?.truncation_epoch()?.0)
-}
-
-/// Counts the restores and quorum recoveries. Either can lose the topic itself, and with it the
-/// record of a truncation.
-pub(super) fn restores(image: &Image) -> u64 {
-    // Only a cluster with a bucket has incarnations, but each recovery skips 2^32 broker epochs.
-    let recoveries = image.last_broker_epoch().unsigned_abs() >> 32;
-    image.incarnation().map_or(0, |it| it.number.saturating_sub(1)).max(recoveries)
+/// Tells a state that has read the whole log, in `epoch`, what that log may have lost.
+pub(super) fn reach_end(state: &mut schemas::registry::State, epoch: i32, image: &Image) {
+    let stored_in = LeaderEpoch(state.stored_epoch());
+    let lost_from =
+        image.partition(SCHEMA_REGISTRY, 0).and_then(|it| it.truncated_since(Some(stored_in)));
+    state.reach_end(epochs_between(stored_in, LeaderEpoch(epoch)), lost_from.is_some());
 }
 
 /// Reads and appends to this broker's replica of the registry's partition. Usable on any shard.

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::metadata::SCHEMA_VERSION;
+use engine::metadata::recovery_count;
 use schemas::registry::{
     Action, ApiError, Context, Decision, Request, Response, State, ValidatorCache,
 };
@@ -250,7 +251,7 @@ impl Registry {
                     .unwrap_or(usize::MAX),
                 feature_level: cluster.image.feature(SCHEMA_VERSION).unwrap_or(0),
                 cluster_id: &cluster_id,
-                restores: log::restores(&cluster.image),
+                restores: recovery_count(&cluster.image),
             };
             let mut decision = schemas::registry::decide(&snapshot.state, &context, &request);
             let check = |(subject, change)| cluster.image.check_change(&actor, &subject, change);

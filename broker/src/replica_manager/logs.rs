@@ -130,7 +130,11 @@ impl ReplicaManager {
         let log_dir = self.logs.log_dir.clone();
         let (config, wall_ms) = (Arc::clone(&settings.log), self.now().wall_ms);
         let partition_name = name.clone();
-        let tier = settings.tier;
+        let mut tier = settings.tier;
+        if let Some(tier) = tier.as_mut().filter(|_| settings.is_clone()) {
+            // What the original has deleted stays on a clone's disks.
+            tier.start = 0;
+        }
         let synced_to = match (settings.durability, settings.partition_state.replicas.len()) {
             (Durability::Fsync, 1) => SyncedTo::HighWatermark,
             (_, 1) if log_dir.is_same_boot() => SyncedTo::HighWatermark,

@@ -9,6 +9,8 @@ use futures_util::future::join_all;
 use hyper::StatusCode;
 use records::position::{self, Start};
 use wire::ErrorCode;
+use wire::Uuid;
+use wire::position::{Loss, Position, Validity};
 
 use super::{Gap, Order, Query, Reader, Reason};
 use crate::problem::{Problem, Result};
@@ -27,6 +29,16 @@ struct Bounds {
     leader_epoch: i32,
     /// Where the epoch of the reader's position ends, if a later one has begun.
     epoch_end: Option<i64>,
+}
+
+impl Bounds {
+    /// Returns what has become of the records that were read before `offset`. The leader reports only
+    /// where their epoch ends, which is a loss if that is earlier.
+    fn check(&self, offset: i64) -> Validity {
+        let loss = self.epoch_end.map(|end_offset| Loss { epoch: self.leader_epoch, end_offset });
+        // The cursor's topic is checked once, for all partitions.
+        Position { offset, ..Position::end_of(None) }.check(Uuid::ZERO, Some(loss))
+    }
 }
 
 impl Reader {
@@ -104,7 +116,7 @@ impl Reader {
                 let mut position = positions.get(&index).copied();
                 let selected = match result.as_ref().map(|bounds| &bounds[partition]) {
                     Ok(bounds) => {
-                        if let Some(end) = bounds.epoch_end.filter(|end| Some(*end) < position) {
+                        if let Some(end) = position.and_then(|it| bounds.check(it).lost_from()) {
                             loss = Some(format!(
                                 "{partition} has lost the records that were read from offset {end} on"
                             ));

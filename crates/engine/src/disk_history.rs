@@ -5,6 +5,8 @@
 
 use wire::private::stamps::DiskStamp;
 
+use crate::metadata::ClusterIncarnation;
+
 /// The number of processes whose last stamps a disk keeps.
 pub const PROCESSES_MAX: usize = 8;
 
@@ -46,8 +48,8 @@ impl DiskHistory {
 /// The stamp that a disk has left in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredStamp {
-    /// The ID of the cluster incarnation that wrote it.
-    pub incarnation: wire::Uuid,
+    /// The cluster incarnation that wrote it.
+    pub incarnation: ClusterIncarnation,
     /// The stamp.
     pub stamp: DiskStamp,
     /// The process that had used the writer's disk before.
@@ -63,6 +65,9 @@ pub enum BucketVerdict {
     Replace,
     /// This disk is an older copy.
     DiskIsBehind,
+    /// This disk has just been recovered, but so was another copy of it before. It takes this many
+    /// more recoveries to skip the incarnations and epochs of that copy.
+    RecoveredBefore(u64),
 }
 
 /// Compares a disk with the stamp under its directory ID. `process` is the one that runs on it.
@@ -70,11 +75,18 @@ pub fn judge_stored_stamp(
     stored: Option<&StoredStamp>,
     history: &DiskHistory,
     process: i64,
-    incarnation: wire::Uuid,
+    incarnation: ClusterIncarnation,
 ) -> BucketVerdict {
     match stored {
         // A recovery accepts the disks as they are. The owner object fences the other incarnation.
-        Some(stored) if stored.incarnation != incarnation => BucketVerdict::Replace,
+        Some(stored) if stored.incarnation != incarnation => {
+            match stored.incarnation.number.checked_sub(incarnation.number) {
+                Some(lead) if history.stamps.is_empty() => {
+                    BucketVerdict::RecoveredBefore(lead.saturating_add(1))
+                }
+                Some(_) | None => BucketVerdict::Replace,
+            }
+        }
         Some(stored) if stored.stamp.process == process => BucketVerdict::Current,
         // This process still runs, so its successor must have started from a copy.
         Some(stored) if stored.previous_process == Some(process) => BucketVerdict::Replace,
@@ -134,10 +146,12 @@ mod tests {
     #[test]
     fn stored_stamp_stops_only_a_copy() {
         let disk = history(&[stamp(1, 10, 5), stamp(4, 40, 2)]);
-        let incarnation = Uuid([3; 16]);
+        let incarnation = ClusterIncarnation { number: 2, id: Uuid([3; 16]) };
         let stored = |stamp, previous_process| StoredStamp { incarnation, stamp, previous_process };
-        let before_recovery =
-            StoredStamp { incarnation: Uuid([4; 16]), ..stored(stamp(1, 10, 6), None) };
+        let of_incarnation = |number| StoredStamp {
+            incarnation: ClusterIncarnation { number, id: Uuid([4; 16]) },
+            ..stored(stamp(1, 10, 6), None)
+        };
         for (stored, expected) in [
             (None, BucketVerdict::Replace),
             (Some(stored(stamp(4, 40, 1), Some(10))), BucketVerdict::Current),
@@ -145,10 +159,20 @@ mod tests {
             (Some(stored(stamp(1, 10, 6), None)), BucketVerdict::DiskIsBehind),
             (Some(stored(stamp(4, 41, 1), Some(10))), BucketVerdict::DiskIsBehind),
             (Some(stored(stamp(5, 50, 1), Some(40))), BucketVerdict::Replace),
-            (Some(before_recovery), BucketVerdict::Replace),
+            (Some(of_incarnation(1)), BucketVerdict::Replace),
+            (Some(of_incarnation(3)), BucketVerdict::Replace),
         ] {
             let verdict = judge_stored_stamp(stored.as_ref(), &disk, 40, incarnation);
             assert_eq!(verdict, expected, "{stored:?}");
+        }
+        for (number, expected) in [
+            (1, BucketVerdict::Replace),
+            (2, BucketVerdict::RecoveredBefore(1)),
+            (4, BucketVerdict::RecoveredBefore(3)),
+        ] {
+            let stored = of_incarnation(number);
+            let verdict = judge_stored_stamp(Some(&stored), &DiskHistory::UNKNOWN, 40, incarnation);
+            assert_eq!(verdict, expected, "a recovered disk and {stored:?}");
         }
     }
 

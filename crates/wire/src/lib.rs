@@ -30,6 +30,7 @@ mod message;
 pub mod mirror;
 mod named_enum;
 pub mod ownership;
+pub mod position;
 pub mod private;
 pub mod queue;
 pub mod record;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use wire::acl::Operation;
 use wire::private::health::{DegradedReason, Demotion, HealthReport, Stall};
+use wire::private::stamps::{DiskStamp, Stamps};
 use wire::private::tier::{
     DefaultRetention, LastError, Removed, TierOperation, TierPartition, TierStatus, VerifiedSegment,
 };
@@ -46,6 +47,19 @@ fn tier_operations_have_the_released_bytes() {
     ] {
         assert_eq!(TierOperation::of(&exchange(&operation.request(), hex)), Ok(operation));
     }
+}
+
+#[test]
+fn stamps_keep_their_bytes() {
+    let stamp = DiskStamp { directory: Uuid([0xaa; 16]), broker_epoch: 1, process: 2, count: 3 };
+    let stamps = Stamps { process: 4, own: None, seen: Some(stamp), is_behind: true };
+    let mut fields = TaggedFields::EMPTY;
+    stamps.add_to(&mut fields);
+    let number = |number: i64| number.to_be_bytes();
+    let expected =
+        [&number(4)[..], &[0, 1], &[0xaa; 16], &number(1), &number(2), &number(3), &[1]].concat();
+    assert_eq!(fields.get(Tag::Stamps).map(|it| it.to_vec()), Some(expected));
+    assert_eq!(Stamps::of(&fields), Some(stamps));
 }
 
 #[test]

@@ -6,11 +6,12 @@ use super::{File, Row, row};
 use crate::product::{Part, classify, without_tests};
 
 /// The code that names the files of a data directory.
-const DATA_DIRECTORY_CODE: [&str; 6] = [
+const DATA_DIRECTORY_CODE: [&str; 7] = [
     "crates/storage/src/",
     "broker/src/quorum/",
     "broker/src/server/",
-    "broker/src/tier/disk/",
+    "broker/src/tier/read/disk_cache.rs",
+    "broker/src/disk_stamps/",
     "broker/src/data_dir.rs",
     "broker/src/previous_broker_epoch.rs",
 ];

@@ -1,5 +1,5 @@
-//! Checks imports between top-level modules: the broker's go only to lower layers, and those of
-//! the CLI, the engine and the operator form no cycle.
+//! Checks imports between top-level modules: those of the broker and of its tiered storage go only to
+//! lower layers, and those of the CLI, the engine and the operator form no cycle.
 //!
 //! The check is textual and relies on rustfmt's layout. It ignores comments and `tests` modules.
 
@@ -42,26 +42,42 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["server"],
 ];
 
+/// The same for the modules of tiered storage.
+const TIER_LAYERS: &[&[&str]] = &[
+    &["keys", "limits"],
+    &["damage", "requests"],
+    &["owner", "transfers"],
+    &["read", "replication"],
+    &["audit", "collect", "recovery"],
+    &["backup"],
+    &["storage"],
+    &["disk"],
+    &["leader", "tasks"],
+];
+const TIER_ROOT: &str = "broker/src/tier/";
+
 const ACYCLIC_CRATES: [&str; 3] = ["cli/src/", "crates/engine/src/", "operator/src/"];
 
 /// For each module, the names that it imports from the crate root, each with one importing file.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
 
 pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
-    let mut violations = check_layers(&imports(sources, "broker/src/"));
+    let mut violations =
+        check_layers(&imports(sources, "broker/src/"), "broker/src/", BROKER_LAYERS);
+    violations.extend(check_layers(&imports(sources, TIER_ROOT), TIER_ROOT, TIER_LAYERS));
     for root in ACYCLIC_CRATES {
         violations.extend(check_cycles(&imports(sources, root)));
     }
     violations
 }
 
-fn check_layers(imports: &Imports<'_>) -> Vec<Violation> {
-    let layer = |module: &str| BROKER_LAYERS.iter().position(|layer| layer.contains(&module));
+fn check_layers(imports: &Imports<'_>, root: &str, layers: &[&[&str]]) -> Vec<Violation> {
+    let layer = |module: &str| layers.iter().position(|layer| layer.contains(&module));
     let mut violations = Vec::new();
     for (module, targets) in imports {
         let Some(own_layer) = layer(module) else {
             let advice = "assign it a layer in xtask/src/tidy/modules.rs";
-            violations.push(Violation::new(format!("broker/src/{module}"), advice));
+            violations.push(Violation::new(format!("{root}{module}"), advice));
             continue;
         };
         for (target, path) in targets {
@@ -105,8 +121,8 @@ fn imports<'a>(sources: &'a [Source], root: &str) -> Imports<'a> {
     let mut imports = Imports::new();
     for source in sources {
         let path = source.path.strip_prefix(root).and_then(|path| path.strip_suffix(".rs"));
-        let Some(path) =
-            path.filter(|path| !matches!(*path, "lib" | "main") && !path.ends_with("/tests"))
+        let Some(path) = path
+            .filter(|path| !matches!(*path, "lib" | "main" | "mod") && !path.ends_with("/tests"))
         else {
             continue;
         };
@@ -114,8 +130,9 @@ fn imports<'a>(sources: &'a [Source], root: &str) -> Imports<'a> {
         let code = production_code(&source.text);
         // A `_test.rs` file is a child of the module that it tests.
         let depth = segments.len() + usize::from(path.ends_with("_test"));
-        let code = code.replace(&"super::".repeat(depth), "crate::");
-        let targets = code.split("crate::").skip(1).flat_map(first_segments);
+        let prefix = if root == TIER_ROOT { "crate::tier::" } else { "crate::" };
+        let code = code.replace(&"super::".repeat(depth), prefix);
+        let targets = code.split(prefix).skip(1).flat_map(first_segments);
         let others = targets.filter(|target| *target != segments[0]);
         imports
             .entry(segments[0])

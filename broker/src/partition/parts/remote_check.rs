@@ -40,7 +40,7 @@ impl RemoteCheck {
         let is_unclean = previous.is_some_and(|previous| !was_candidate(previous));
         // A clone's logs are as old as its pointers, and it must start without the bucket.
         let may_differ = partition_state.isr == [*broker_id]
-            && (settings.is_read_only || !settings.only_reads_bucket)
+            && !settings.is_clone()
             && (is_unclean || !is_known_to_match_remote(log, tier));
         may_differ
             || log.state().end() < tier.end

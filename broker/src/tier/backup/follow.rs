@@ -7,11 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::metadata::ClusterIncarnation;
+use engine::metadata::{ClusterIncarnation, Image};
 
 use super::{BROKER_WAIT_TIMEOUT, Backup, POLL_INTERVAL, all_voters_active};
 use crate::controller::ActiveController;
 use crate::metadata::State;
+use crate::node::Node;
 use crate::tier::owner::snapshots::SnapshotError;
 
 /// How often to check for a newer snapshot. Equal to the upload interval.
@@ -64,21 +65,39 @@ pub(crate) async fn run_read_only_copy(backup: &Backup, active_controller: &Arc<
 /// Keeps the manifest pointers of a clone usable. Returns if the cluster is not one.
 pub(crate) async fn follow_original(backup: &Backup, active_controller: &ActiveController) {
     let node = &active_controller.node;
-    let mut last_error = None;
+    let (mut original, mut read_at, mut last_error) = (None, Duration::ZERO, None);
+    let mut followed_version = None;
     loop {
-        let mut delay = POLL_INTERVAL / 5;
-        if node.leadership().is_active {
-            if !node.state().image.is_clone() {
-                return;
-            }
-            let error = backup.refresh_clone(active_controller).await.err();
+        node.world.clock.sleep(POLL_INTERVAL / 5).await;
+        if !node.leadership().is_active {
+            continue;
+        }
+        if !node.state().image.is_clone() {
+            return;
+        }
+        if node.world.clock.tick() >= read_at {
+            let result = backup.read_original(node).await;
+            let error = result.as_ref().err().cloned();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                 tracing::warn!(%error, "cannot follow the original cluster's manifests in the bucket");
             }
-            delay = if error.is_some() { POLL_INTERVAL } else { REFRESH_INTERVAL };
+            let delay = if error.is_some() { POLL_INTERVAL } else { REFRESH_INTERVAL };
+            read_at = node.world.clock.tick() + delay;
             last_error = error;
+            if let Ok(Some(image)) = result {
+                original = Some(Arc::new(image));
+                followed_version = None;
+            }
         }
-        node.world.clock.sleep(delay).await;
+        // A partition's election shows how far its pointer may advance.
+        let version = Some(node.state().version);
+        if let Some(original) = original.clone().filter(|_| version != followed_version) {
+            let control = &active_controller.control;
+            let followed = control.decide(move |it| it.incarnations().follow_original(&original));
+            if followed.await.is_ok() {
+                followed_version = version;
+            }
+        }
     }
 }
 
@@ -114,19 +133,10 @@ impl Backup {
         Ok(())
     }
 
-    async fn refresh_clone(
-        &self,
-        active_controller: &ActiveController,
-    ) -> Result<(), SnapshotError> {
-        let node = &active_controller.node;
-        let Some(owner) = self.owner.read_owner().await? else { return Ok(()) };
-        let Some(snapshot) = self.owner.snapshots.select_snapshot(node, Some(&owner)).await? else {
-            return Ok(());
-        };
-        let original = snapshot.to_state(node)?.image;
-        let followed = active_controller
-            .control
-            .decide(move |controller| controller.incarnations().follow_original(&original));
-        followed.await.map_err(|error| SnapshotError::Unusable(error.to_string()))
+    /// Returns the metadata in the newest snapshot of the bucket's owner.
+    async fn read_original(&self, node: &Node) -> Result<Option<Image>, SnapshotError> {
+        let Some(owner) = self.owner.read_owner().await? else { return Ok(None) };
+        let snapshot = self.owner.snapshots.select_snapshot(node, Some(&owner)).await?;
+        snapshot.map(|snapshot| Ok(snapshot.to_state(node)?.image)).transpose()
     }
 }

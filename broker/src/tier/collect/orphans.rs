@@ -98,7 +98,7 @@ impl Collector {
         for name in names.iter().filter(|name| name.kind == ObjectKind::Manifest) {
             match self.requests.read_manifest(log.id, name).await {
                 Ok(Some(manifest)) if log.lacks_records_of(&manifest) => {
-                    newer.push((*name, manifest))
+                    newer.push((*name, manifest));
                 }
                 Err(error) if !self.requests.concerns_one_object(&error).await => {
                     return Err(error);

@@ -1,5 +1,6 @@
 //! Runs one cycle of a partition's remote tasks, as [`engine::tier::cycle`] plans it.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ pub(super) fn is_compaction_enabled(node: &Node, partition: &Partition) -> bool 
 
 /// One cycle of a partition that this broker leads. No other runs for it meanwhile.
 pub(super) struct Cycle<'a> {
-    pub(super) replicas: &'a ReplicaManager,
+    pub(super) replicas: &'a Rc<ReplicaManager>,
     pub(super) tiers: &'a Arc<TieredStorage>,
     pub(super) channel: &'a ControllerChannel,
     pub(super) task_states: &'a TaskStates,

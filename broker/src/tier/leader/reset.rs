@@ -152,7 +152,8 @@ async fn remote_end_state(
     let now_ms = tiers.clock.wall_ms();
     let find = move |reader: &Arc<RemoteReader>| {
         let manifest = reader.manifest(id, &pointer)?;
-        let last = match manifest.end() {
+        // A clone's manifest may also list later records of its original, with their producers.
+        let last = match manifest.end().filter(|end| *end <= pointer.end) {
             Some(end) => reader.find_segment(id, &manifest, end - 1, i64::MIN)?,
             None => None,
         };

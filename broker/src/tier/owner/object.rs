@@ -111,7 +111,8 @@ impl Owner {
             }
             Some(stored) => Ownership::Foreign(format!(
                 "this cluster was recovered, restored or recreated elsewhere, and that instance \
-                 owns the bucket (incarnation {} there, {} here); hint: {CONTINUE_HINT}",
+                 owns the bucket (incarnation {} there, {} here); hint: {CONTINUE_HINT}; to continue \
+                 from these snapshots instead, stop all nodes and run `klamm cluster recover --from-snapshot`",
                 stored.incarnation.number, self.incarnation.number
             )),
         }

@@ -2,7 +2,8 @@
 //! it writes or deletes anything (ADR 0053).
 //!
 //! ```text
-//! disks/DIRECTORY_ID    lifeId=…         the cluster incarnation
+//! disks/DIRECTORY_ID    life=…           the cluster incarnation
+//!                       lifeId=…
 //!                       brokerEpoch=…    the stamp
 //!                       process=…
 //!                       count=…
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::disk_history::{BucketVerdict, StoredStamp};
+use engine::metadata::ClusterIncarnation;
 use engine::tier::deletion::BucketState;
 use wire::Uuid;
 use wire::private::stamps::DiskStamp;
@@ -72,10 +74,15 @@ impl BucketOwner {
             Err(BucketError::NotFound(_)) => None,
             object => decode(directory, &object?.bytes),
         };
-        let verdict = node.disk.judge(stored.as_ref(), incarnation.id);
-        self.is_disk_checked.store(verdict != BucketVerdict::DiskIsBehind, Ordering::Relaxed);
-        if verdict == BucketVerdict::DiskIsBehind {
-            return Err(BucketError::Refused(node.disk.refuse(CopyError::BehindBucket).await));
+        let verdict = node.disk.judge(stored.as_ref(), incarnation);
+        let error = match verdict {
+            BucketVerdict::Current | BucketVerdict::Replace => None,
+            BucketVerdict::DiskIsBehind => Some(CopyError::BehindBucket),
+            BucketVerdict::RecoveredBefore(count) => Some(CopyError::RecoveredBefore(count)),
+        };
+        self.is_disk_checked.store(error.is_none(), Ordering::Relaxed);
+        if let Some(error) = error {
+            return Err(BucketError::Refused(node.disk.refuse(error).await));
         }
         Ok(verdict == BucketVerdict::Current)
     }
@@ -93,7 +100,7 @@ impl BucketOwner {
         // A full disk keeps its last stamp. The probe of the disk reports other errors.
         let Ok(Some(stamp)) = node.disk.advance().await else { return Ok(()) };
         let stored = StoredStamp {
-            incarnation: owner.incarnation.id,
+            incarnation: owner.incarnation,
             stamp,
             previous_process: node.disk.previous_process(),
         };
@@ -107,8 +114,8 @@ impl BucketOwner {
 fn encode(stored: &StoredStamp) -> Bytes {
     let DiskStamp { broker_epoch, process, count, .. } = stored.stamp;
     let previous = stored.previous_process.map(|it| it.to_string()).unwrap_or_default();
-    let id = stored.incarnation;
-    format!("lifeId={id}\nbrokerEpoch={broker_epoch}\nprocess={process}\ncount={count}\nprevious={previous}\n").into()
+    let ClusterIncarnation { number, id } = stored.incarnation;
+    format!("life={number}\nlifeId={id}\nbrokerEpoch={broker_epoch}\nprocess={process}\ncount={count}\nprevious={previous}\n").into()
 }
 
 fn decode(directory: Uuid, bytes: &[u8]) -> Option<StoredStamp> {
@@ -116,7 +123,10 @@ fn decode(directory: Uuid, bytes: &[u8]) -> Option<StoredStamp> {
     let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     let number = |key: &str| value(key)?.parse().ok();
     Some(StoredStamp {
-        incarnation: value("lifeId")?.parse().ok()?,
+        incarnation: ClusterIncarnation {
+            number: value("life")?.parse().ok()?,
+            id: value("lifeId")?.parse().ok()?,
+        },
         stamp: DiskStamp {
             directory,
             broker_epoch: number("brokerEpoch")?,
@@ -136,7 +146,8 @@ mod tests {
         let directory = Uuid([1; 16]);
         let stamp = DiskStamp { directory, broker_epoch: 7, process: -3, count: 12 };
         for previous_process in [None, Some(5)] {
-            let stored = StoredStamp { incarnation: Uuid([2; 16]), stamp, previous_process };
+            let incarnation = ClusterIncarnation { number: 3, id: Uuid([2; 16]) };
+            let stored = StoredStamp { incarnation, stamp, previous_process };
             assert_eq!(decode(directory, &encode(&stored)), Some(stored));
         }
         assert_eq!(decode(directory, b"count=1\n"), None);

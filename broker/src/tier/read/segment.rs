@@ -11,7 +11,7 @@ use engine::tier::{Manifest, RemoteSegment};
 use storage::{ReadError, ReadRemote, RemoteSegmentReader};
 use world::bucket::BucketError;
 
-use super::cache::{Key, Part};
+use super::cache::{Key, Load, Part};
 use super::record_cache::{Content, Purpose, Reservation};
 use super::turns::Section;
 use super::{PART_BYTES, RemoteReadError, RemoteReader};
@@ -154,7 +154,7 @@ impl SegmentRead<'_> {
             Some(Content::Loading(load)) => RemoteReadError::from_load(load),
             // The download has just ended, so the read can be repeated at once.
             Some(Content::Ready(_)) | None => {
-                let load = Arc::<crate::tier::Load>::default();
+                let load = Arc::<Load>::default();
                 load.complete(Ok(()), self.reader.clock.tick());
                 RemoteReadError::Loading(load)
             }

@@ -353,11 +353,11 @@ mod tests {
             NoSuchKey: no object: a/key
             PreconditionFailed: object exists or has changed: a/key
             NoSuchBucket: https://s3.example has no bucket tier; hint: create it, or correct klamm.tier.bucket
-            InvalidAccessKeyId: https://s3.example does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID in /run/keys
-            SignatureDoesNotMatch: https://s3.example rejected the signature: the secret key does not match the access key id; hint: correct AWS_SECRET_ACCESS_KEY in /run/keys
-            ExpiredToken: https://s3.example rejected the session token as expired or invalid; hint: correct the credentials in /run/keys
+            InvalidAccessKeyId: bucket unavailable: https://s3.example does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID in /run/keys
+            SignatureDoesNotMatch: bucket unavailable: https://s3.example rejected the signature: the secret key does not match the access key id; hint: correct AWS_SECRET_ACCESS_KEY in /run/keys
+            ExpiredToken: bucket unavailable: https://s3.example rejected the session token as expired or invalid; hint: correct the credentials in /run/keys
             AccessDenied: https://s3.example does not permit s3:PutObject on the bucket tier: AccessDenied, MESSAGE; hint: grant that permission to the credentials, or use other credentials; if a policy requires encryption headers, set klamm.tier.encryption or klamm.tier.kms.key.id
-            RequestTimeTooSkewed: the clock of this machine and that of https://s3.example are too far apart; hint: synchronize both clocks with NTP
+            RequestTimeTooSkewed: bucket unavailable: the clock of this machine and that of https://s3.example are too far apart; hint: synchronize both clocks with NTP
             AuthorizationHeaderMalformed: the bucket tier is in another region: AuthorizationHeaderMalformed, MESSAGE; hint: correct klamm.tier.region
             NotImplemented: https://s3.example does not support the s3:PutObject request: NotImplemented, MESSAGE; hint: use an object store that supports it
             ConditionalRequestConflict: bucket unavailable: request to https://s3.example failed: ConditionalRequestConflict, MESSAGE
@@ -376,7 +376,7 @@ mod tests {
         let error = store(&[]).map_response(&response, "s3:GetObject", "a/key");
         assert_eq!(
             error.to_string(),
-            "Amazon S3 does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID, or set klamm.tier.credentials.dir"
+            "bucket unavailable: Amazon S3 does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID, or set klamm.tier.credentials.dir"
         );
     }
 

@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `load.rs` | partitions, offsets and groups, from standard Kafka requests |
 //! | `status.rs` | settings, voters, feature levels and maintenance state |
+//! | `startup.rs` | what a starting node waits for |
 //! | `transactions.rs` | open transactions that hold back partitions |
 //! | `mirrors.rs` | the status of each mirror |
 //! | `owners.rs` | users whose resource is gone, and deleted topics that are offline |
@@ -37,6 +38,7 @@ pub mod mirrors;
 mod owners;
 pub mod queues;
 pub mod rows;
+pub mod startup;
 pub mod status;
 pub mod transactions;
 
@@ -118,6 +120,9 @@ pub struct BrokerFacts {
     pub rack: Option<String>,
     /// Whether the node is running and has loaded its logs.
     pub is_up: bool,
+    /// Why a node that runs is not up yet, as its `/readyz` says.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub startup_wait: Option<String>,
     /// Whether the node is advertised to clients. A dedicated controller is not.
     pub is_serving: bool,
     /// Whether the broker is draining, cordoned or about to stop.

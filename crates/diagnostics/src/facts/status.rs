@@ -72,6 +72,7 @@ pub async fn gather(
             error,
         ),
     }
+    super::startup::add(admin.cluster(), &mut facts).await;
     let deadline = Deadline::start(admin);
     add_from_brokers(admin, &deadline, &mut facts).await;
     if facts.controller_error.is_none() {

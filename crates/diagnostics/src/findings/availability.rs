@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use error_report::ErrorReport;
+
 use super::{Finding, Urgency, abbreviate, pluralize, restart_advice, suggested_command};
 use crate::facts::{Facts, PartitionFacts, TopicFacts};
 
@@ -26,7 +28,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             }
         }
     }
-    let mut findings = Vec::new();
+    let mut findings = starting_findings(facts);
     findings.extend(offline_finding(facts, &offline, &down));
     if !under_min_isr.is_empty() {
         findings.push(Finding::new(
@@ -58,6 +60,19 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+fn starting_findings(facts: &Facts) -> Vec<Finding> {
+    let waits = facts.brokers.iter().filter_map(|(id, it)| Some((id, it.startup_wait.as_ref()?)));
+    let finding = |(id, wait): (&i32, &String)| {
+        let ErrorReport { message, hint, .. } = ErrorReport::parse(wait);
+        let remedy = hint.unwrap_or_else(|| {
+            "check what it waits for; a restart would only begin the wait again".to_owned()
+        });
+        let problem = format!("broker {id} runs, but does not serve: {message}");
+        Finding::new(Urgency::Soon, "broker-starting", problem, remedy)
+    };
+    waits.map(finding).collect()
 }
 
 /// Returns the effective `min.insync.replicas`, which is capped at the number of replicas.
@@ -124,6 +139,19 @@ mod tests {
         let orders = facts.topics.get_mut("orders").unwrap();
         [0, 1].iter().for_each(|index| change(orders.partitions.get_mut(index).unwrap()));
         find(&facts).into_iter().map(|it| (it.name, it.problem, it.remedy)).collect()
+    }
+
+    #[test]
+    fn starting_broker_shows_its_wait_and_is_not_to_be_restarted() {
+        let mut facts = healthy();
+        let broker = facts.brokers.get_mut(&3).unwrap();
+        broker.is_up = false;
+        broker.startup_wait = Some("starting: waiting for 12 logs to load".to_owned());
+        facts.topics.get_mut("orders").unwrap().partitions.get_mut(&0).unwrap().isr = vec![1, 2];
+        let findings = find(&facts);
+        let expected = "broker 3 runs, but does not serve: starting: waiting for 12 logs to load";
+        assert_eq!((findings[0].name, &*findings[0].problem), ("broker-starting", expected));
+        assert!(findings[1].remedy.starts_with("let broker 3 finish starting"), "{findings:?}");
     }
 
     #[test]

@@ -183,7 +183,12 @@ fn restart_advice(facts: &Facts, down: &BTreeSet<i32>) -> String {
     let (restarting, down): (Vec<i32>, Vec<i32>) =
         down.iter().copied().partition(|id| facts.is_restarting(*id));
     let (fenced, others): (Vec<i32>, Vec<i32>) = down.into_iter().partition(is_fenced);
+    let is_starting = |id: &i32| facts.brokers.get(id).is_some_and(|it| it.startup_wait.is_some());
+    let (starting, others): (Vec<i32>, Vec<i32>) = others.into_iter().partition(is_starting);
     let mut steps = Vec::new();
+    if !starting.is_empty() {
+        steps.push(format!("let broker {} finish starting", join_ids(starting)));
+    }
     if !restarting.is_empty() {
         steps.push(format!("wait for broker {}, which is being restarted", join_ids(restarting)));
     }

@@ -120,7 +120,7 @@ impl Group {
         let from = TopicPartition::new(Arc::clone(topic), i32::MIN);
         let to = TopicPartition::new(Arc::clone(topic), i32::MAX);
         for (partition, offset) in offsets.range(from..=to) {
-            if offset.topic_id.is_zero() || offset.topic_id == id {
+            if offset.stored().is_in_topic(id) {
                 tombstones.push(GroupRecord::offset_tombstone(self.id(), partition));
             }
         }

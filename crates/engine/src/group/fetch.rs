@@ -107,9 +107,8 @@ impl GroupHeader {
             true => own,
             false => former_keys(partition, image).iter().find_map(stored_under).or(own),
         }?;
-        let is_same_topic = |id: TopicId| id == topic_id || id.is_zero() || topic_id.is_zero();
         let (offset, leader_epoch) = committed.position(partition, image);
-        is_same_topic(committed.topic_id).then(|| FetchedOffset {
+        committed.stored().is_in_topic(topic_id).then(|| FetchedOffset {
             partition: partition.clone(),
             topic_id: committed.topic_id,
             offset,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use wire::position::{Position, Validity};
+
 use super::protocol::{Group, StepContext};
 use super::records::GroupRecord;
 use super::{
@@ -39,10 +41,17 @@ impl CommittedOffset {
     /// offsets.
     pub(super) fn position(&self, partition: &TopicPartition, image: &Image) -> (Offset, i32) {
         let partition = image.partition(&partition.topic, partition.partition);
-        match partition.and_then(|it| it.truncated_since(self.truncation_epoch)) {
-            Some(end) if end < self.offset => (end, -1),
-            _ => (self.offset, self.leader_epoch),
+        // The callers have matched the topic, which may have had another name.
+        let validity = partition.map(|it| it.check_position(self.topic_id, &self.stored()));
+        match validity.and_then(Validity::lost_from) {
+            Some(end) => (end, -1),
+            None => (self.offset, self.leader_epoch),
         }
+    }
+
+    pub(super) fn stored(&self) -> Position {
+        let epoch = self.truncation_epoch.map(|it| it.0);
+        Position { topic_id: self.topic_id, offset: self.offset, epoch }
     }
 
     fn from_request(

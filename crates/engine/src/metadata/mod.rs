@@ -67,7 +67,7 @@ pub use image::{
 };
 pub use incarnation::{
     ClusterIncarnation, IncarnationControl, RestoreError, RestoreSource, RestoredTopic,
-    is_epoch_skip,
+    epochs_between, is_epoch_skip, recovery_count,
 };
 pub use internal::{
     CONSUMER_OFFSETS, SCHEMA_REGISTRY, TRANSACTION_STATE, expand_internal_topics,

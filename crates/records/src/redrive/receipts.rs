@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use client::partitioner::murmur2;
 use wire::Uuid;
+use wire::position::{Loss, Position, Validity};
 use wire::queue::Lineage;
 
 use super::ranges::{Ranges, decode_numbers, encode_numbers};
@@ -78,8 +79,15 @@ impl Receipt {
     /// topic that is the destination now.
     pub(super) fn infer(&self, index: i32, topic_id: Uuid, lineage: &Lineage) -> Presence {
         let offset = self.last_records.get(&index).map(|it| it.offset);
-        let lost_from = lineage.lost_from.get(index as usize).copied().unwrap_or(i64::MAX);
-        let is_intact = offset.map_or(lost_from == i64::MAX, |offset| offset < lost_from);
+        let lost_from = lineage.lost_from.get(index as usize).filter(|it| **it < i64::MAX);
+        // The mark only shows whether any loss came after the run, so all count as one.
+        let loss = lost_from.map(|end_offset| Loss { epoch: 0, end_offset: *end_offset });
+        let position = Position {
+            topic_id: self.topic_id,
+            offset: offset.map_or(i64::MAX, |it| it.saturating_add(1)),
+            epoch: None,
+        };
+        let is_intact = position.check(self.topic_id, Some(loss)) == Validity::Valid;
         let is_kept = if topic_id == self.topic_id {
             is_intact || lineage.loss_mark == self.loss_mark
         } else {

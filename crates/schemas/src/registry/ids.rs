@@ -9,8 +9,6 @@ use super::{Record, State};
 
 /// How many IDs are skipped for each restore and for each leader epoch.
 const IDS_SKIPPED: u64 = 100_000;
-/// A restore or a quorum recovery raises leader epochs by this much. Those are counted separately.
-const EPOCH_JUMP: i32 = 1 << 20;
 
 /// What is known about lost records that may have followed the last assigned ID.
 #[derive(Clone, Copy, Default)]
@@ -47,14 +45,17 @@ impl State {
         self.ids.has_gap |= follows_gap;
     }
 
-    /// Announces the end of the log. `truncation_epoch` is the first leader epoch after the log was
-    /// last shortened.
-    pub fn reach_end(&mut self, leader_epoch: i32, truncation_epoch: Option<i32>) {
-        let IdHistory { stored_epoch, has_gap, highest_used, .. } = self.ids;
-        let is_lost =
-            has_gap || truncation_epoch > Some(stored_epoch) || highest_used > self.last_id.id;
-        self.ids.lost_epochs =
-            is_lost.then_some((leader_epoch % EPOCH_JUMP).abs_diff(stored_epoch % EPOCH_JUMP));
+    /// Returns the leader epoch in which the last ID was stored.
+    pub fn stored_epoch(&self) -> i32 {
+        self.ids.stored_epoch
+    }
+
+    /// Announces the end of the log. Since [`Self::stored_epoch`], there have been `later_epochs`
+    /// leader epochs, and the log has lost its end if `has_lost_end`.
+    pub fn reach_end(&mut self, later_epochs: u32, has_lost_end: bool) {
+        let IdHistory { has_gap, highest_used, .. } = self.ids;
+        let is_lost = has_gap || has_lost_end || highest_used > self.last_id.id;
+        self.ids.lost_epochs = is_lost.then_some(later_epochs);
     }
 
     /// Returns the record that stores the skip for a gap. It must not wait for the next

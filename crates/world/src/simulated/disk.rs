@@ -383,6 +383,10 @@ pub struct DiskControl {
     pub(super) drive: Arc<Drive>,
 }
 
+/// A copy of a disk at one moment.
+#[derive(Clone)]
+pub struct DiskSnapshot(Volume);
+
 impl DiskControl {
     fn inject(&self, description: std::fmt::Arguments<'_>, change: impl FnOnce(&mut DriveState)) {
         self.core.record(&self.name, format_args!("fault: {description}"));
@@ -422,6 +426,24 @@ impl DiskControl {
             state.volume = Volume::new(state.volume.capacity());
             state.modified_ms.clear();
             state.evicted.clear();
+        });
+    }
+
+    /// Takes a crash-consistent snapshot: what a power loss could leave now. The host is not affected.
+    pub fn snapshot(&self) -> DiskSnapshot {
+        self.core.record(&self.name, format_args!("snapshot"));
+        let mut state = lock(&self.drive.state);
+        let mut volume = state.volume.clone();
+        volume.lose_power(&mut state.rng);
+        DiskSnapshot(volume)
+    }
+
+    /// Replaces the disk with a snapshot of any disk. The host must have no running process.
+    pub fn restore(&self, snapshot: &DiskSnapshot) {
+        self.replace();
+        self.inject(format_args!("restored from a snapshot"), |state| {
+            state.volume = snapshot.0.clone();
+            state.boot_count += 1;
         });
     }
 

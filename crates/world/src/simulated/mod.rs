@@ -35,7 +35,7 @@ mod trace;
 mod volume;
 
 pub use bucket::{BucketFaults, ResponseHold};
-pub use disk::DiskControl;
+pub use disk::{DiskControl, DiskSnapshot};
 pub use host::HostId;
 
 pub use network::{HostNetFaults, NetFaults};

@@ -1,6 +1,8 @@
 //! A partition's replicas, leader and ISR.
 
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
+use wire::position::{Loss, Position, Validity};
+
+use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicId};
 
 /// The maximum number of truncations stored per partition. Older ones are merged.
 const MAX_TRUNCATIONS: usize = 8;
@@ -54,16 +56,23 @@ impl Partition {
         [&self.isr, &self.elr, &self.last_known_elr].iter().any(|ids| ids.contains(&id))
     }
 
-    /// Returns the epoch of the latest truncation. Store it with an offset, for
-    /// [`Self::truncated_since`].
+    /// Returns the epoch of the latest truncation. Store it with an offset, as the epoch of its
+    /// [`Position`].
     pub fn truncation_epoch(&self) -> Option<LeaderEpoch> {
         self.truncations.last().map(|it| it.leader_epoch)
     }
 
-    /// Returns the lowest offset that may have been reused since [`Self::truncation_epoch`]
-    /// returned `epoch`.
+    /// Returns what has become of the records before a position in this partition, whose topic has
+    /// the ID `topic_id`.
+    pub fn check_position(&self, topic_id: TopicId, position: &Position) -> Validity {
+        let loss =
+            |it: &LogTruncation| Loss { epoch: it.leader_epoch.0, end_offset: it.end_offset };
+        position.check(topic_id, Some(self.truncations.iter().map(loss)))
+    }
+
+    /// Returns the lowest offset that may have been reused since `epoch`.
     pub fn truncated_since(&self, epoch: Option<LeaderEpoch>) -> Option<Offset> {
-        self.truncations.iter().find(|it| Some(it.leader_epoch) > epoch).map(|it| it.end_offset)
+        self.check_position(TopicId::ZERO, &Position::end_of(epoch.map(|it| it.0))).lost_from()
     }
 
     /// Records that the log continues from `end_offset` in the current leader epoch.

@@ -16,7 +16,7 @@ mod read_only_copy;
 mod restore;
 mod snapshots;
 
-pub use quorum_recovery::is_epoch_skip;
+pub use quorum_recovery::{epochs_between, is_epoch_skip, recovery_count};
 pub use restore::{RestoreError, RestoreSource, RestoredTopic};
 
 use super::decision::Decision;

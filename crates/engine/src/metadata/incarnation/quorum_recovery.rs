@@ -29,6 +29,25 @@ pub fn is_epoch_skip(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
     later.0.saturating_sub(earlier.0) >= EPOCHS_SKIPPED
 }
 
+/// Returns the number of leader epochs from `earlier` to `later`, without those that recoveries and
+/// restores have skipped.
+pub fn epochs_between(earlier: LeaderEpoch, later: LeaderEpoch) -> u32 {
+    (later.0 % EPOCHS_SKIPPED).abs_diff(earlier.0 % EPOCHS_SKIPPED)
+}
+
+/// Returns an epoch above all that follow `epoch` without a skip, and below all that follow one.
+pub(super) fn last_epoch_before_skip(epoch: LeaderEpoch) -> LeaderEpoch {
+    LeaderEpoch(epoch.0 | (EPOCHS_SKIPPED - 1))
+}
+
+/// Counts the cluster's restores and recoveries. Each can lose a whole topic, and with it the record
+/// of its losses.
+pub fn recovery_count(image: &Image) -> u64 {
+    // Only a cluster with a bucket has incarnations, and a restore starts with new broker epochs.
+    let skips = (image.last_broker_epoch() / BROKER_EPOCHS_SKIPPED).unsigned_abs();
+    image.incarnation().map_or(0, |it| it.number.saturating_sub(1)).max(skips)
+}
+
 impl IncarnationControl<'_> {
     /// Returns the records that recover the cluster from this state, after the disks of
     /// `lost_brokers` were lost. `id` is the random ID of the new cluster incarnation

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use config::TopicConfig;
 use wire::mirror::MirrorState;
 
-use super::quorum_recovery::skip_partition_epochs;
+use super::quorum_recovery::{last_epoch_before_skip, skip_partition_epochs};
 use super::{ClusterIncarnation, IncarnationControl, RestoreError, RestoreSource};
 use crate::ids::{BrokerId, TopicId};
 use crate::metadata::decision::Decision;
@@ -78,29 +78,17 @@ impl IncarnationControl<'_> {
         records
     }
 
-    /// Points a clone at the original's current manifests, because the original deletes the older
-    /// ones. The clone keeps its remote end offsets: from there on, the two have different records.
+    /// Points a clone at the original's current manifests, because the original deletes the older ones.
     pub fn follow_original(&self, original: &Image) -> Decision<()> {
         let mut records = Vec::new();
         for topic in self.image.topics().filter(|_| self.image.is_clone()) {
             let Some(source) = original.topic_by_id(topic.id) else { continue };
-            for (index, current) in &topic.manifest_pointers {
-                let newer = source.manifest_pointers.get(index);
-                let Some(newer) = newer.filter(|it| it.generation > current.generation) else {
-                    continue;
-                };
-                let pointer = ManifestPointer {
-                    start: newer.start.min(current.end),
-                    end: current.end,
-                    cleaned_offset: newer.cleaned_offset.min(current.end),
-                    ..*newer
-                };
-                if current.start < current.end && newer.end >= current.end {
-                    records.push(Record::ManifestPointer {
-                        topic_id: topic.id,
-                        index: *index,
-                        pointer,
-                    });
+            for (&index, newer) in &source.manifest_pointers {
+                let Some(partition) = topic.partition(index) else { continue };
+                let current = topic.manifest_pointers.get(&index);
+                let pointer = pointer_of_clone(partition, current, newer);
+                if let Some(pointer) = pointer.filter(|it| Some(it) != current) {
+                    records.push(Record::ManifestPointer { topic_id: topic.id, index, pointer });
                 }
             }
         }
@@ -178,6 +166,27 @@ impl IncarnationControl<'_> {
     }
 }
 
+/// Returns the original's pointer `newer`, limited to the records that a clone has in common with it.
+///
+/// Those end where the clone's elected log did. That log may be from a later snapshot than the
+/// pointer `current`, and so may have deleted local copies that `current` does not cover.
+fn pointer_of_clone(
+    partition: &Partition,
+    current: Option<&ManifestPointer>,
+    newer: &ManifestPointer,
+) -> Option<ManifestPointer> {
+    let (generation, known_end) = current.map_or((0, 0), |it| (it.generation, it.end));
+    let elected_end = partition.truncated_since(Some(last_epoch_before_skip(newer.epoch)));
+    let end = newer.end.min(elected_end.unwrap_or(0).max(known_end));
+    let is_empty = current.map_or(end == 0, |it| it.start == end);
+    (newer.generation >= generation && end >= known_end && !is_empty).then(|| ManifestPointer {
+        start: newer.start.min(end),
+        end,
+        cleaned_offset: newer.cleaned_offset.min(end),
+        ..*newer
+    })
+}
+
 /// Returns the limits in `later` that keep more than those in `known`.
 fn longer_retention(known: &TopicConfig, later: &TopicConfig) -> Vec<(&'static str, i64)> {
     let limits = [
@@ -198,7 +207,7 @@ mod tests {
     use crate::tier::ObjectId;
 
     fn apply(cluster: &mut Cluster, records: impl FnOnce(&Controller<'_>) -> Vec<Record>) {
-        cluster.run(|controller| Decision { records: records(controller), reply: () });
+        cluster.run(|controller| Decision { records: records(&controller), reply: () });
     }
 
     fn upload(cluster: &mut Cluster, topic: &str, generation: i32, offsets: [i64; 2]) {
@@ -279,6 +288,36 @@ mod tests {
             clone.run(|c| c.incarnations().follow_original(&original.image));
             let pointer = clone.image.topic("orders").unwrap().manifest_pointers[&0];
             assert_eq!((pointer.generation, pointer.start, pointer.end), expected);
+        }
+    }
+
+    #[test]
+    fn clone_reads_the_bucket_up_to_the_end_of_its_elected_log() {
+        let mut cluster = Cluster::with_brokers(1);
+        cluster.create("orders", 1, 1);
+        upload(&mut cluster, "orders", 1, [0, 10]);
+        let topic = cluster.image.topic("orders").unwrap();
+        let pointer = |generation, start, end| ManifestPointer {
+            generation,
+            start,
+            end,
+            ..topic.manifest_pointers[&0]
+        };
+        let waiting = skip_partition_epochs(&topic.partitions[0], topic.partitions[0].clone());
+        let mut elected = waiting.clone();
+        elected.record_truncation(25);
+        let old = Some(pointer(2, 0, 10));
+        for (partition, current, newer, expected) in [
+            (&waiting, old, pointer(5, 0, 40), Some(pointer(5, 0, 10))),
+            (&waiting, None, pointer(5, 0, 40), None),
+            (&elected, Some(pointer(5, 0, 10)), pointer(5, 0, 40), Some(pointer(5, 0, 25))),
+            (&elected, None, pointer(5, 3, 40), Some(pointer(5, 3, 25))),
+            (&elected, old, pointer(3, 0, 20), Some(pointer(3, 0, 20))),
+            (&elected, old, pointer(1, 0, 5), None),
+            (&elected, Some(pointer(5, 25, 25)), pointer(9, 60, 90), None),
+        ] {
+            let actual = pointer_of_clone(partition, current.as_ref(), &newer);
+            assert_eq!(actual, expected, "{current:?}, {newer:?}");
         }
     }
 

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use config::Properties;
 use wire::mirror::StopReason;
 use wire::ownership::{Object, ObjectKind};
+use wire::position::{Position, Validity};
 
 use super::{MirrorTopics, SourceTopic};
-use crate::ids::{LeaderEpoch, Offset};
+use crate::ids::Offset;
 use crate::metadata::image::{Adoption, CommonEnd, Mirror, MirrorLink, Topic};
 use crate::metadata::record::Resource;
 use crate::mirror::{COPIED_SETTINGS, is_same_value};
@@ -55,10 +56,12 @@ impl<'a> FormerLinks<'a> {
             .collect();
         // A former source that was restored lacks tombstones that it once had.
         let has_lost_shared = common_ends.iter().any(|(index, end)| {
-            let lost_from = end.local_epoch.and_then(|local| {
-                topic.partition(*index)?.truncated_since(Some(LeaderEpoch(local.epoch)))
-            });
-            lost_from.is_some_and(|offset| offset < end.offset)
+            let Some((local, partition)) = end.local_epoch.zip(topic.partition(*index)) else {
+                return false;
+            };
+            let shared =
+                Position { topic_id: topic.id, offset: end.offset, epoch: Some(local.epoch) };
+            partition.check_position(topic.id, &shared) != Validity::Valid
         });
         let is_known = !has_lost_shared && common_ends.len() == topic.partitions.len();
         Adoption { shared_until_ms: shared_until_ms.filter(|_| is_known), common_ends }

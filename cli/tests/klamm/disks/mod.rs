@@ -1,0 +1,4 @@
+//! Data directories that are damaged, or that are copies.
+
+mod copies;
+mod repair;
