@@ -67,6 +67,8 @@ pub enum Event {
     Mirrored(Box<crate::checks::mirror::Comparison>),
     /// What the clusters had after a step of a drill.
     Drill(Box<crate::checks::drills::Observation>),
+    /// An observation after a copy of a disk was started.
+    Copy(Box<crate::checks::copies::CopyEvent>),
     /// Clients intend to produce to this partition, whether or not they ever succeed.
     ProduceTarget {
         /// The partition.

@@ -62,6 +62,7 @@ impl<'a> OffsetOracle<'a> {
                 | Event::BucketState { .. }
                 | Event::PowerLost { .. }
                 | Event::Recovery(_)
+                | Event::Copy(_)
                 | Event::FirstMirrored { .. }
                 | Event::Mirrored(_)
                 | Event::Drill(_)

@@ -31,7 +31,7 @@ const NO_PANIC: &str = "no_panic";
 /// The timeout for reading the final state.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long a scripted run may take.
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(1200);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(2400);
 
 /// A history shared by all clients.
 pub type SharedHistory = Rc<RefCell<History>>;

@@ -111,6 +111,9 @@ fn main() -> ExitCode {
         _ if args.workload == Workload::LastingFaults && args.brokers < 3 => {
             Err(anyhow::anyhow!("this workload needs --brokers 3 or 5"))
         }
+        _ if args.workload == Workload::Copies && ![1, 3].contains(&args.brokers) => {
+            Err(anyhow::anyhow!("this workload needs --brokers 1 or 3"))
+        }
         Some(seed) => run_seed(seed, &args),
         None => run_campaign(&args),
     };

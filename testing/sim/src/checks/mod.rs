@@ -24,7 +24,7 @@ mod stays_available;
 mod watermark_monotonic;
 mod workloads;
 
-pub use workloads::{drills, groups, mirror, queues, recovery, transactions};
+pub use workloads::{copies, drills, groups, mirror, queues, recovery, transactions};
 
 /// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

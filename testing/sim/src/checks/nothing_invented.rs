@@ -39,6 +39,7 @@ pub(super) fn check(history: &History) -> CheckResult {
             | Event::PowerLost { .. }
             | Event::ProduceTarget { .. }
             | Event::Recovery(_)
+            | Event::Copy(_)
             | Event::FirstMirrored { .. }
             | Event::Mirrored(_)
             | Event::Drill(_)

@@ -44,6 +44,7 @@ pub(super) fn check(history: &History) -> CheckResult {
             | Event::BucketState { .. }
             | Event::PowerLost { .. }
             | Event::Recovery(_)
+            | Event::Copy(_)
             | Event::FirstMirrored { .. }
             | Event::Mirrored(_)
             | Event::Drill(_)

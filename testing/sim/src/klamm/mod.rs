@@ -11,6 +11,7 @@
 //! | `rebalance` | replaces them in the workload of consumer and streams groups |
 //! | `queues` | replaces them in the share group workload |
 //! | `recovery` | replaces them and the fault schedule in runs that lose records |
+//! | `copies` | replaces clients and schedule, and starts brokers from snapshots of disks |
 //! | `lasting` | adds patient clients, and replaces the schedule by one fault that lasts |
 //! | `mirror` | replaces clients and schedule, and adds a second cluster, which this one copies |
 //! | `moves` | reassigns replicas and elects leaders, given several brokers |
@@ -25,6 +26,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Admin, TopicPartition};
@@ -41,6 +43,7 @@ use crate::runner::{SharedHistory, System};
 
 mod bucket;
 mod context;
+mod copies;
 mod group;
 mod lasting;
 mod maintenance;
@@ -90,7 +93,7 @@ pub enum Workload {
     Groups,
     /// Workers of a share group.
     Queues,
-    /// Groups that keep running through power losses, unclean elections, repairs and restores. Needs three brokers.
+    /// Groups that keep running through power losses, unclean elections, repairs, restores and snapshots. Needs three brokers.
     Recovery,
     /// A mirror of a second cluster, which ends in a cut-over, a failover or a loss in the source. Needs three brokers.
     Mirror,
@@ -98,6 +101,8 @@ pub enum Workload {
     Drills,
     /// The default clients, while one broker has a fault of its disk, network or clock that lasts. Needs three brokers or more.
     LastingFaults,
+    /// Brokers, whole clusters and clones start from snapshots of disks. Needs one broker or three.
+    Copies,
 }
 
 /// A cluster of real brokers as the system under test. Create one for each run.
@@ -217,6 +222,7 @@ impl System for Klamm {
             Workload::Mirror => &checks::mirror::ALL,
             Workload::Drills => &checks::drills::ALL,
             Workload::LastingFaults => &checks::LASTING_FAULTS,
+            Workload::Copies => &checks::copies::ALL,
         }
     }
 
@@ -226,6 +232,7 @@ impl System for Klamm {
             Workload::Mirror => &mirror::FAULTS,
             Workload::Drills => &mirror::drills::STEPS,
             Workload::LastingFaults => &lasting::FAULTS,
+            Workload::Copies => &copies::FAULTS,
             _ => &[],
         }
     }
@@ -241,6 +248,7 @@ impl System for Klamm {
             Workload::Mirror => Some(Box::pin(mirror::run(klamm, simulation, history))),
             Workload::Drills => Some(Box::pin(mirror::drills::run(klamm, simulation, history))),
             Workload::LastingFaults => Some(Box::pin(lasting::run(klamm, simulation, history))),
+            Workload::Copies => Some(Box::pin(copies::run(klamm, simulation, history))),
             _ => None,
         }
     }
@@ -278,11 +286,15 @@ impl System for Klamm {
     }
 
     fn start(&self, simulation: &Simulation, host: HostId) {
+        if self.workload == Workload::Copies {
+            // Its script starts the brokers, which are expected to refuse some disks.
+            return;
+        }
         let stop = Rc::new(Notify::new());
         self.stop_signals.borrow_mut().insert(host, Rc::clone(&stop));
         let voters = &self.hosts.borrow()[..self.brokers];
         let extra = match self.workload {
-            Workload::Records => &[],
+            Workload::Records | Workload::Copies => &[],
             Workload::Transactions | Workload::Undeletes => transactions::SETTINGS,
             Workload::Groups => rebalance::SETTINGS,
             Workload::Queues => queues::SETTINGS,
@@ -319,14 +331,17 @@ impl System for Klamm {
         let settings =
             settings(simulation.seed(), &voters, (self.id(host), &address_of(host)), &extra);
         let (sim, failing) = (simulation.clone(), Rc::clone(&self.failing));
+        let is_recovery = self.workload == Workload::Recovery;
         simulation.start(host, move |world| {
             Box::pin(async move {
                 // Choose between a controlled shutdown, as on SIGTERM, and an immediate stop.
                 let is_graceful = draw(&world, "careful", 2) == 0;
                 let bucket = has_bucket.then(|| sim.bucket(host));
+                let disk = Arc::clone(&world.disk);
+                let rejoins = || is_recovery && broker::rejoins_at_next_start(&*disk, Path::new("/data"));
                 let running = match broker::Broker::start(world, settings, bucket).await {
                     Ok(running) => running,
-                    Err(error) if failing.borrow().contains(&host) => {
+                    Err(error) if failing.borrow().contains(&host) || rejoins() => {
                         sim.record(format_args!("not started: {error}"));
                         sim.kill(host);
                         return;
@@ -432,7 +447,11 @@ impl System for Klamm {
             Workload::Undeletes => undeletes::start(simulation, &context()),
             Workload::Groups => rebalance::start(simulation, &context()),
             Workload::Queues => queues::start(simulation, &context()),
-            Workload::Recovery | Workload::Mirror | Workload::Drills | Workload::LastingFaults => {
+            Workload::Recovery
+            | Workload::Mirror
+            | Workload::Drills
+            | Workload::LastingFaults
+            | Workload::Copies => {
                 unreachable!("its script starts the clients")
             }
         }

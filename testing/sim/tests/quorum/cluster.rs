@@ -8,14 +8,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, RunningBroker};
+use broker::{Broker, Recovery, RecoveryKind, RunningBroker};
 use client::connection::Connection;
 use config::Settings;
 use tokio::sync::Notify;
 use tracing_subscriber::EnvFilter;
 use wire::create_topics::request::CreatableTopic;
 use wire::{CreateTopicsRequest, ErrorCode, MetadataRequest, Str};
-use world::simulated::{HostId, Simulation, SimulationOptions, Trace};
+use world::simulated::{DiskSnapshot, HostId, Simulation, SimulationOptions, Trace};
 use world::{Bucket, World};
 
 use super::tiers::bucket::{FaultyBucket, StoreFaults};
@@ -245,6 +245,41 @@ impl Cluster {
             disk.rename(&spare, current).expect("renames");
         }
         disk.rename(&moved, &spare).expect("renames");
+    }
+
+    /// Takes a snapshot of each voter's disk, at the same moment.
+    pub(crate) fn snapshots(&self) -> [DiskSnapshot; 3] {
+        NODES.map(|id| self.simulation.disk(self.host(id)).snapshot())
+    }
+
+    /// Kills the voters, and replaces their disks.
+    pub(crate) fn restore(&self, snapshots: &[DiskSnapshot; 3]) {
+        for (id, snapshot) in NODES.into_iter().zip(snapshots) {
+            self.kill(id);
+            self.simulation.disk(self.host(id)).restore(snapshot);
+        }
+    }
+
+    /// Stops the voters, and runs `klamm cluster recover --from-snapshot` on node 1.
+    pub(crate) fn accept_snapshots(&self) {
+        NODES.into_iter().for_each(|id| self.kill(id));
+        let recovery = Recovery::open(&self.simulation.world(self.host(1)), Path::new(DATA_DIR));
+        recovery
+            .expect("it has metadata")
+            .execute(RecoveryKind::Snapshots)
+            .expect("it is recovered");
+    }
+
+    /// Accepts the snapshots, and starts the voters.
+    pub(crate) async fn recover_from_snapshots(&self) {
+        self.accept_snapshots();
+        NODES.into_iter().for_each(|id| self.start(id));
+        for id in [2, 3] {
+            let has_exited = |it: &Self| it.start_failure(id).is_some();
+            self.wait_until(Duration::from_secs(10), "the other voter restarts", has_exited).await;
+            self.start(id);
+        }
+        self.wait_until_ready().await;
     }
 
     /// Starts over with broker 1 as the only node.

@@ -83,3 +83,12 @@ fn check(workload: Workload) {
 fn the_drill_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::Drills);
 }
+
+#[test]
+fn the_workload_of_copied_disks_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Copies);
+    for seed in 0..6 {
+        let system = Klamm::new(1).with_workload(Workload::Copies);
+        assert_eq!(runner::run(&system, seed, 0, &PanicRecorder::install()).violations, []);
+    }
+}

@@ -1,5 +1,6 @@
 //! The properties of the workloads other than the default one.
 
+pub mod copies;
 pub mod drills;
 pub mod groups;
 pub mod mirror;

@@ -49,12 +49,16 @@ impl Progress {
     }
 }
 
-pub(super) fn record_id(record: &ConsumedRecord) -> RecordId {
+pub(in crate::klamm) fn record_id(record: &ConsumedRecord) -> RecordId {
     parse_value(record.value.clone().unwrap_or_default()).expect("only intact records are served")
 }
 
 /// Sends one batch once, so that no record is ever stored twice. Returns its offset.
-pub(super) async fn send(cluster: &Cluster, topic: &str, records: &[RecordId]) -> Option<i64> {
+pub(in crate::klamm) async fn send(
+    cluster: &Cluster,
+    topic: &str,
+    records: &[RecordId],
+) -> Option<i64> {
     let (metadata, mut batch) = (cluster.topic(topic, false).await.ok()?, BatchBuilder::default());
     for record in records {
         batch.push_parts(cluster.world().clock.wall_ms(), None, Some(&encode_value(*record)), []);

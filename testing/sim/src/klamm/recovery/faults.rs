@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use broker::{Recovery, RecoveryKind};
 use client::TopicPartition;
 use client::share::{ShareConsumer, ShareOptions};
 use storage::repair::Repair;
@@ -17,8 +18,8 @@ use crate::klamm::{ORDERS, RETRY_BACKOFF, VIEWS, parse_value};
 use crate::runner::System;
 
 /// The names of the faults in reports.
-pub(in crate::klamm) const NAMES: [&str; 5] =
-    ["power_loss_all", "unclean_election", "workers_disconnect", "repair", "restore"];
+pub(in crate::klamm) const NAMES: [&str; 6] =
+    ["power_loss_all", "unclean_election", "workers_disconnect", "repair", "restore", "snapshots"];
 
 /// The time after which the cluster metadata and the groups' offsets are in remote storage.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(130);
@@ -29,7 +30,8 @@ impl Run {
     /// Injects a fault, and returns its name.
     pub(super) async fn inject(&self) -> &'static str {
         let has_bucket = self.progress.ctx.has_bucket;
-        let kind = match self.draw("fault", 4) {
+        let kind = match self.draw("fault", 5) {
+            4 => 5,
             3 if has_bucket && !self.klamm.is_restoring.get() => 4,
             3 if has_bucket => 1,
             kind => kind as usize,
@@ -40,7 +42,8 @@ impl Run {
             1 => self.elect_unclean().await,
             2 => self.disconnect_workers().await,
             3 => self.repair().await,
-            _ => self.restore().await,
+            4 => self.restore().await,
+            _ => self.restore_snapshots().await,
         }
         NAMES[kind]
     }
@@ -196,6 +199,35 @@ impl Run {
         repair.remove_damage().expect("the disk works");
         drop(repair);
         self.start(SPARE);
+    }
+
+    /// All disks go back to snapshots that were taken one after another, and an administrator recovers.
+    async fn restore_snapshots(&self) {
+        let mut snapshots = Vec::new();
+        for broker in (0..=SPARE).rev() {
+            self.sleep_up_to("between-snapshots", 2000).await;
+            snapshots.push((broker, self.simulation.disk(self.host(broker)).snapshot()));
+        }
+        self.write_batches(self.draw("batches", 20)).await;
+        for (broker, snapshot) in &snapshots {
+            self.simulation.kill(self.host(*broker));
+            self.simulation.disk(self.host(*broker)).restore(snapshot);
+        }
+        let recovery = Recovery::open(&self.simulation.world(self.host(0)), Path::new("/data"));
+        recovery
+            .expect("it has metadata")
+            .execute(RecoveryKind::Snapshots)
+            .expect("the disk works");
+        // The other voters exit once, to give up their metadata.
+        for _ in 0..3 {
+            let is_stopped = |broker: &i32| !self.simulation.is_running(self.host(*broker));
+            (0..=SPARE).filter(is_stopped).for_each(|it| self.start(it));
+            self.simulation.sleep(Duration::from_secs(3)).await;
+        }
+        // The next fault may stop voter 0.
+        while self.admin().describe_voters().await.map_or(0, |it| it.len()) < self.klamm.brokers {
+            self.simulation.sleep(5 * RETRY_BACKOFF).await;
+        }
     }
 
     /// All disks are lost, and a new cluster continues from the bucket.

@@ -4,7 +4,7 @@
 //! three quorum voters and a fourth broker that is not a voter. The topic `views` has replicas on
 //! the fourth broker and two voters. The topic `orders` has its only replica on the fourth broker.
 
-mod clients;
+pub(super) mod clients;
 mod faults;
 
 use std::cell::RefCell;

@@ -1,6 +1,7 @@
 //! Tests of brokers that restart with corrupt or lost data on disk.
 
 mod capacity;
+mod copies;
 mod corruption;
 mod journal;
 mod unclean;

@@ -67,6 +67,23 @@ fn losing_the_only_replica_twice_repeats_no_id() {
 }
 
 #[test]
+fn a_recovery_from_snapshots_repeats_no_id() {
+    run_with(5, &ENABLED, async |cluster| {
+        cluster.wait_until_ready().await;
+        // The first snapshots lack even the registry's topic.
+        for (lost, next) in [("first", "second"), ("third", "fourth")] {
+            let snapshots = cluster.snapshots();
+            let lost = register(cluster, 1, lost).await.unwrap();
+            cluster.restore(&snapshots);
+            cluster.recover_from_snapshots().await;
+            pause(cluster, 5).await;
+            assert!(register(cluster, 1, next).await > Some(lost));
+            pause(cluster, 5).await;
+        }
+    });
+}
+
+#[test]
 fn a_segment_that_is_cut_right_after_a_registration_repeats_no_id() {
     run_with(3, &[&ENABLED[..], &[("klamm.journal.bytes", "0")]].concat(), async |cluster| {
         cluster.keep_only_first();
