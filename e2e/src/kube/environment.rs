@@ -71,6 +71,17 @@ impl Environment {
         Ok(internal_ip.parse()?)
     }
 
+    /// Returns the directory that the testbed's nodes see as `/tmp/hostpath_pv`, with the volumes of
+    /// the default StorageClass.
+    ///
+    /// # Errors
+    /// If this is not the testbed.
+    pub fn volumes_dir(&self) -> Result<PathBuf> {
+        // The wrapper command ends with a file in the testbed's state (`testbed words`).
+        let file = self.prefix.last().context("only the testbed's volumes can be read")?;
+        Ok(Path::new(file).with_file_name("volumes"))
+    }
+
     /// Binds a listener in the network of the testbed's first node, for use by this process.
     ///
     /// # Errors

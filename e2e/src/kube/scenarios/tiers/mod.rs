@@ -19,6 +19,7 @@ mod misconfiguration;
 mod outage;
 mod reads;
 mod restore;
+mod snapshots;
 mod web_identity;
 
 pub(super) const ALL: &[Scenario] = &[
@@ -69,6 +70,14 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: false,
         needs_testbed: true,
         run: web_identity::run,
+    },
+    Scenario {
+        number: 114,
+        name: "volume snapshots restore a broker and the whole cluster, and start a clone that leaves the original alone",
+        time_limit: Duration::from_secs(1200),
+        is_smoke: false,
+        needs_testbed: true,
+        run: snapshots::run,
     },
 ];
 

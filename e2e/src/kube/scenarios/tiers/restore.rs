@@ -21,8 +21,9 @@ use crate::process::Process;
 use crate::s3::OWNER;
 
 /// The topic whose records are compared after the restore.
-const LEDGER: &str = "ledger";
-const PRODUCER: ProducerOptions = ProducerOptions { producer: 9, rate: 300, acks_all: true };
+pub(super) const LEDGER: &str = "ledger";
+pub(super) const PRODUCER: ProducerOptions =
+    ProducerOptions { producer: 9, rate: 300, acks_all: true };
 /// The configured upload lag. A lost record may be this old, plus `UPLOAD_TIME` for the upload in
 /// progress.
 const COPY_LAG: Duration = Duration::from_secs(20);
@@ -87,7 +88,7 @@ fn wait_for_topics(ctx: &TestContext<'_>) -> Result<()> {
     Ok(())
 }
 
-fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
+pub(super) fn cluster_id(ctx: &TestContext<'_>) -> Result<String> {
     let object = ctx.get(KIND, "demo")?;
     Ok(object["status"]["clusterId"].as_str().context("the Cluster has no ID")?.to_owned())
 }
@@ -123,15 +124,15 @@ fn check_takeover(
     Ok(())
 }
 
-fn take_events(process: &Process<HistoryEvent>) -> Vec<HistoryEvent> {
+pub(super) fn take_events(process: &Process<HistoryEvent>) -> Vec<HistoryEvent> {
     process.take_events().into_iter().map(|timed| timed.event).collect()
 }
 
 /// Record values by partition and offset.
-type Log = BTreeMap<(i32, i64), Value>;
+pub(super) type Log = BTreeMap<(i32, i64), Value>;
 
 /// Reads the whole ledger topic.
-fn read_ledger(ctx: &TestContext<'_>) -> Result<Log> {
+pub(super) fn read_ledger(ctx: &TestContext<'_>) -> Result<Log> {
     let mut reader = history_client(ctx, LEDGER)?.start_final_reader()?;
     let status = reader.wait(READ_TIMEOUT)?;
     ensure!(status.success(), "the reader ended with {status}\n{}", reader.recent_output());
