@@ -23,7 +23,6 @@ pub use file_system::FileSystem;
 use file_system::MachineVolume;
 
 const TOPIC: &str = "journal";
-const PARTITIONS: i32 = 12;
 /// How long the cluster runs normally between rounds.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The timeout for acknowledgements to resume.
@@ -48,6 +47,23 @@ pub enum Loss {
     Unnoticed,
 }
 
+/// The parameters of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Plan {
+    /// The failure to inject.
+    pub loss: Loss,
+    /// The brokers' file system.
+    pub file_system: FileSystem,
+    /// One or three. With one, no intact replica can hide a bad replay of the journal.
+    pub brokers: i32,
+    /// The number of partitions that are written to.
+    pub partitions: i32,
+    /// The maximum number of rounds.
+    pub rounds: u64,
+    /// The seed that selects the lost pages and the write mode.
+    pub seed: u64,
+}
+
 /// The result of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
@@ -55,6 +71,10 @@ pub struct Outcome {
     pub commit: String,
     /// The injected failure.
     pub loss: Loss,
+    /// The number of brokers.
+    pub brokers: i32,
+    /// The number of partitions.
+    pub partitions: i32,
     /// The maximum number of rounds.
     pub rounds: u64,
     /// The longest time from restarting the brokers to the first acknowledgement, in milliseconds.
@@ -113,7 +133,8 @@ struct Machines {
 }
 
 impl Machines {
-    fn set_up(file_system: FileSystem, dir: &Path, seed: u64) -> Result<(Self, Vec<Machine>)> {
+    fn set_up(plan: &Plan, dir: &Path) -> Result<(Self, Vec<Machine>)> {
+        let Plan { file_system, brokers, seed, .. } = *plan;
         let mut machines = Vec::new();
         let (disks, boot_ids, rng) = (Vec::new(), Vec::new(), SeededRng::new(seed, &["power"]));
         let mut hosts = Self {
@@ -122,7 +143,7 @@ impl Machines {
             rng,
             unsynced: Unsynced::Random(SeededRng::new(seed, &["pages"])),
         };
-        for id in 1..=3 {
+        for id in 1..=brokers {
             let (disk, boot_id) = (dir.join(format!("disk-{id}")), dir.join(format!("boot-{id}")));
             hosts.disks.push(MachineVolume::create(file_system, &disk)?);
             hosts.boot_ids.push(boot_id.clone());
@@ -157,7 +178,7 @@ impl Machines {
             }
             Loss::Unnoticed => {
                 // A torn journal would reveal the loss, and a whole one would undo it.
-                for disk in &self.disks[..2] {
+                for disk in self.disks.iter().take(2) {
                     disk.lose_power(&mut Unsynced::Lost)?;
                 }
             }
@@ -166,31 +187,25 @@ impl Machines {
     }
 }
 
-/// Kills all brokers at once, `rounds` times, with their disks in `dir`.
+/// Kills all brokers at once in each round, with their disks in `dir`.
 ///
 /// # Errors
 /// If the harness fails. Violations by the brokers are reported in the outcome.
-pub fn run(
-    loss: Loss,
-    file_system: FileSystem,
-    rounds: u64,
-    seed: u64,
-    dir: &Path,
-    commit: &str,
-) -> Result<Outcome> {
-    let (mut hosts, machines) = Machines::set_up(file_system, dir, seed)?;
+pub fn run(plan: &Plan, dir: &Path, commit: &str) -> Result<Outcome> {
+    let Plan { loss, brokers, partitions, rounds, seed, .. } = *plan;
+    let (mut hosts, machines) = Machines::set_up(plan, dir)?;
     let spec = ClusterSpec {
-        count: 3,
+        count: brokers,
         product: Product::klamm()?,
-        network: Some(Network::create(&[1, 2, 3])?),
+        network: Some(Network::create(&Vec::from_iter(1..=brokers))?),
         settings: loss.settings(seed),
         prefix: Vec::new(),
         machines: Some(machines),
     };
     let mut cluster = Cluster::launch(spec)?;
-    cluster.create_topic_with(TOPIC, PARTITIONS, &[("klamm.durability", loss.durability())])?;
+    cluster.create_topic_with(TOPIC, partitions, &[("klamm.durability", loss.durability())])?;
     cluster.wait_until_in_sync(TOPIC)?;
-    let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
+    let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, partitions)?;
     let mut clients = Clients::start(history_client, Clients::RATE, true)?;
     let mut longest_recovery = Duration::ZERO;
     for round in 0..rounds {
@@ -220,6 +235,8 @@ pub fn run(
     let outcome = Outcome {
         commit: commit.to_owned(),
         loss,
+        brokers,
+        partitions,
         rounds,
         recovery_ms: u64::try_from(longest_recovery.as_millis())?,
         report: clients.finish(|| cluster.recent_output()),

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use e2e::history::{self, HistoryClient};
 use e2e::nemesis::checker::Violation;
 use e2e::network;
-use e2e::power::{self, FileSystem, Loss};
+use e2e::power::{self, FileSystem, Loss, Plan};
 use e2e::results;
 use e2e::sandbox::{self, Sandbox};
 use e2e::server::klamm_binary;
@@ -27,6 +28,12 @@ pub(super) struct Args {
     /// The brokers' file system.
     #[arg(long, value_enum, default_value_t = FileSystem::Model)]
     file_system: FileSystem,
+    /// The number of brokers. With one, no intact replica can hide a bad replay of the journal.
+    #[arg(long, default_value = "3", value_parser = PossibleValuesParser::new(["1", "3"]).try_map(|it| it.parse::<i32>()))]
+    brokers: i32,
+    /// The number of partitions [default: 12, or 300 with one broker].
+    #[arg(long, value_parser = clap::value_parser!(i32).range(1..=10_000))]
+    partitions: Option<i32>,
     /// The number of rounds.
     #[arg(long, default_value_t = 20)]
     rounds: u64,
@@ -36,6 +43,10 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
+    ensure!(
+        args.brokers > 1 || args.loss != Loss::OnePower.name(),
+        "one-power relies on the other replicas; hint: with one broker, use --loss all-power"
+    );
     if sandbox::is_inside() {
         return run_in_sandbox(args);
     }
@@ -59,8 +70,10 @@ fn run_in_sandbox(args: &Args) -> Result<ExitCode> {
         PathBuf::from(std::env::var_os(DIR_ENV).context("the sandbox has no directory for disks")?);
     let loss = Loss::ALL.into_iter().find(|loss| loss.name() == args.loss);
     let loss = loss.context("unknown kind of loss")?;
-    let outcome =
-        power::run(loss, args.file_system, args.rounds, args.seed, &dir, &results::commit()?)?;
+    let Args { file_system, brokers, rounds, seed, .. } = *args;
+    let partitions = args.partitions.unwrap_or(if brokers == 1 { 300 } else { 12 });
+    let plan = Plan { loss, file_system, brokers, partitions, rounds, seed };
+    let outcome = power::run(&plan, &dir, &results::commit()?)?;
     println!("{}", serde_json::to_string(&outcome)?);
     for message in &outcome.report.examples {
         println!("{message}");
