@@ -13,8 +13,8 @@ pub(crate) fn is_about_a_copy(message: &str) -> bool {
 }
 
 /// Returns the reason and message of `Ready` for such a message, and any other one unchanged.
-pub(super) fn translate(reason: ClusterReason, message: String) -> (ClusterReason, String) {
-    let ErrorReport { message: cause, hint, .. } = ErrorReport::parse(&message);
+pub(super) fn translate(reason: ClusterReason, message: &str) -> (ClusterReason, String) {
+    let ErrorReport { message: cause, hint, .. } = ErrorReport::parse(message);
     let hint = hint.unwrap_or_default();
     let clone = "for a clone, create this Cluster again with the original's id in \
                  bootstrap.fromVolumes.clusterId";
@@ -55,7 +55,7 @@ mod tests {
             ),
             ("lost; hint: reattach", ClusterReason::QuorumLost, "lost; hint: reattach"),
         ] {
-            let (reason, text) = translate(ClusterReason::QuorumLost, message.to_owned());
+            let (reason, text) = translate(ClusterReason::QuorumLost, message);
             assert_eq!(reason, expected_reason, "{message}");
             assert!(text.starts_with(expected_text), "{text}");
         }

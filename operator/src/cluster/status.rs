@@ -47,7 +47,7 @@ pub fn status(
     let (reason, message) = ready_reason(cluster, observed, plan, outcome, ready_ids.len());
     let has_pods = observed.running.as_ref().is_some_and(|it| !it.nodes.is_empty());
     let (reason, message) =
-        if has_pods { copied_volumes::translate(reason, message) } else { (reason, message) };
+        if has_pods { copied_volumes::translate(reason, &message) } else { (reason, message) };
     let console = observed.running.as_ref().and_then(|it| it.console.as_ref()).map(console_reason);
     let unready_console =
         console.clone().filter(|(reason, _)| *reason != ClusterReason::ConsoleAvailable);
