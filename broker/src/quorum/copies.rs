@@ -65,13 +65,17 @@ fn address_to_ask(core: &Core, asked: Option<&Address>) -> Option<Address> {
     core.registered_address(core.identity.id()).filter(|it| asked != Some(it))
 }
 
-/// Looks for another process with this disk at this node's registered address.
+/// Looks for another process with this disk, or its replacement, at this node's registered address.
 async fn find_original(core: &Core, asked: &mut Option<Address>) -> Option<CopyError> {
     let address = address_to_ask(core, asked.as_ref())?;
     *asked = Some(address.clone());
     let (hello, stamps) = greet(core, core.identity.id(), &address).await.ok()?;
     let is_this_process = stamps.is_some_and(|it| it.process == core.identity.disk.process());
-    (hello.directory == core.identity.directory && !is_this_process).then(|| in_use_at(&address))
+    // The original may have been given another disk since this copy was taken.
+    let is_successor = core.identity.disk.previous_process().is_some()
+        && hello.members.contains(&(core.identity.id(), hello.directory));
+    let is_original = hello.directory == core.identity.directory || is_successor;
+    (is_original && !is_this_process).then(|| in_use_at(&address))
 }
 
 async fn ask_leader(core: &Core) -> Outcome {

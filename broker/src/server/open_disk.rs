@@ -63,7 +63,7 @@ pub(super) async fn open(
         let (node, clone_of) = (BrokerId(broker.node_id), broker.clone_of.clone());
         let open =
             move || DataDir::open(&shared, &dir, node, cluster_id.as_deref(), clone_of.as_deref());
-        match blocking(&*world.tasks, Pool::Files, open).await {
+        match blocking(&*world.tasks, Pool::Journal, open).await {
             Err(DataDirError::InUse { .. }) if world.clock.tick() < deadline => {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(
@@ -79,7 +79,7 @@ pub(super) async fn open(
     };
     wait.set(format!("the disk to replay the journal and list the logs in {}", path.display()));
     let (shared, broker) = (world.clone(), broker.clone());
-    blocking(&*world.tasks, Pool::Files, move || prepare(&shared, &broker, data_dir)).await
+    blocking(&*world.tasks, Pool::Journal, move || prepare(&shared, &broker, data_dir)).await
 }
 
 /// Returns the cluster ID that the data directory must have or get, if any is required.

@@ -402,6 +402,12 @@ async fn check_file_copy(
     }
     damaged.retain(|name| !strays::has_other_replica(&state.image, name, node.id));
     let Some(first) = damaged.iter().min() else { return Ok(()) };
+    for name in &damaged {
+        let dir = logs.log_dir.path().join(name.to_string());
+        if let Err(error) = storage::repair::mark_incomplete(&*node.world.disk, &dir) {
+            tracing::warn!(path = %dir.display(), %error, "cannot mark the log for its repair");
+        }
+    }
     Err(StartError::Copy(format!(
         "{dir} was copied file by file while its broker ran, so {} of its logs do not match their \
          checkpoints, including {first}; hint: run `klamm repair log {dir}` to keep the records that \

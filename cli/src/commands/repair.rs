@@ -27,7 +27,7 @@ pub(crate) enum RepairCommand {
 /// Arguments of `klamm repair log`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogArgs {
-    /// The partition's directory, such as DATA_DIR/orders-0; or DATA_DIR, for all logs that a damaged journal has left offline
+    /// The partition's directory, such as DATA_DIR/orders-0; or DATA_DIR, for all logs that a damaged journal or a file-by-file copy has left offline
     #[arg(value_name = "PARTITION_DIR")]
     dir: PathBuf,
     /// Make the changes

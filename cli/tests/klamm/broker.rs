@@ -23,7 +23,9 @@ fn boot_id_is_read_from_the_configured_file() {
     let stored = std::fs::read_to_string(&stored_path);
     broker.kill().expect("cannot kill the broker");
     broker.wait().expect("cannot wait for the broker");
-    assert_eq!(stored.expect("the boot id was not stored"), "the-seventh");
+    // The IDs of the mount and of the directory follow.
+    let stored = stored.expect("the boot id was not stored");
+    assert!(stored.starts_with("the-seventh-"), "{stored}");
 }
 
 /// This is how `kubectl klamm fence` works: the broker leaves its disk untouched for maintenance,

@@ -80,8 +80,10 @@ pub fn judge_stored_stamp(
     match stored {
         // A recovery accepts the disks as they are. The owner object fences the other incarnation.
         Some(stored) if stored.incarnation != incarnation => {
+            let is_unused_branch =
+                history.stamps.is_empty() && incarnation.has_history_of(stored.incarnation);
             match stored.incarnation.number.checked_sub(incarnation.number) {
-                Some(lead) if history.stamps.is_empty() => {
+                Some(lead) if is_unused_branch => {
                     BucketVerdict::RecoveredBefore(lead.saturating_add(1))
                 }
                 Some(_) | None => BucketVerdict::Replace,
@@ -148,8 +150,10 @@ mod tests {
         let disk = history(&[stamp(1, 10, 5), stamp(4, 40, 2)]);
         let incarnation = ClusterIncarnation { number: 2, id: Uuid([3; 16]) };
         let stored = |stamp, previous_process| StoredStamp { incarnation, stamp, previous_process };
+        let mut other_id = incarnation.id;
+        other_id.0[15] = 4;
         let of_incarnation = |number| StoredStamp {
-            incarnation: ClusterIncarnation { number, id: Uuid([4; 16]) },
+            incarnation: ClusterIncarnation { number, id: other_id },
             ..stored(stamp(1, 10, 6), None)
         };
         for (stored, expected) in [

@@ -456,6 +456,16 @@ impl<'a> Repair<'a> {
     }
 }
 
+/// Makes [`logs_with_journal_damage`] return the log in `dir`, which may be incomplete for another reason.
+///
+/// # Errors
+/// Fails if the marker cannot be written.
+pub fn mark_incomplete(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    disk.create_dir_all(dir)?;
+    disk.open(&dir.join(name::JOURNAL_DAMAGE), OpenMode::Create)?;
+    disk.sync_dir(dir)
+}
+
 /// Returns the partition directories in `root` that a damaged journal may have left incomplete.
 pub fn logs_with_journal_damage(disk: &dyn Disk, root: &Path) -> Vec<PathBuf> {
     let entries = disk.read_dir(root).unwrap_or_default();

@@ -267,7 +267,7 @@ mod tests {
         apply(&mut cluster, |c| c.incarnations().clone_records(BrokerId(1), "other"));
         cluster.run(|c| c.incarnations().start_first_incarnation(wire::Uuid([6; 16])));
         let image = Image::from_records(&cluster.image.to_records());
-        assert_eq!(image.cluster_id().map(|id| id.to_string()).as_deref(), Some("other"));
+        assert_eq!(image.cluster_id().map(ToString::to_string).as_deref(), Some("other"));
         assert!(image.is_clone() && image.incarnation().is_none());
         assert!(image.brokers().all(|(_, broker)| broker.listeners.is_empty()));
     }

@@ -15,6 +15,8 @@ use crate::tiers::bucket::{
 };
 
 const PROMPT_UPLOADS: [(&str, &str); 1] = [("klamm.remote.copy.max.lag.ms", "2000")];
+/// A new cluster has claimed its bucket within this time. An earlier snapshot has another history.
+const BUCKET_CLAIM_SECONDS: u64 = 3;
 
 async fn sleep(cluster: &Cluster, seconds: u64) {
     cluster.simulation.sleep(Duration::from_secs(seconds)).await;
@@ -69,6 +71,7 @@ fn second_restore_of_the_same_snapshots_stops_until_the_command_is_repeated() {
         cluster.wait_until_ready().await;
         create(cluster, 3, &PROMPT_UPLOADS).await;
         produce(cluster, 0..100).await;
+        sleep(cluster, BUCKET_CLAIM_SECONDS).await;
         let snapshots = cluster.snapshots();
         sleep(cluster, 60).await;
         cluster.restore(&snapshots);
@@ -94,6 +97,7 @@ fn cluster_from_old_snapshots_stops_and_its_recovery_takes_back_the_bucket() {
         cluster.wait_until_ready().await;
         let admin = create(cluster, 3, &[PROMPT_UPLOADS[0], ("retention.ms", "150000")]).await;
         produce(cluster, 0..100).await;
+        sleep(cluster, BUCKET_CLAIM_SECONDS).await;
         let snapshots = cluster.snapshots();
         alter(&admin, &[("retention.ms", "-1")]).await;
         produce(cluster, 100..200).await;

@@ -46,6 +46,8 @@ impl Backlog {
         let (cost, _) = run_with(8114, &settings, async |cluster| {
             cluster.keep_only_first();
             let admin = self.produce(cluster).await;
+            // A new cluster claims its bucket once.
+            cluster.simulation.sleep(Duration::from_secs(3)).await;
             let latency = ROUND_TRIP..ROUND_TRIP + Duration::from_millis(1);
             cluster
                 .simulation

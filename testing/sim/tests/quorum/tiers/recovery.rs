@@ -151,6 +151,7 @@ fn records_written_without_the_bucket_survive_its_return() {
             399,
             "all records are uploaded"
         );
+        let lost = objects(cluster, ObjectKind::Segment).await;
 
         cluster.unset(BUCKET.0);
         recover_from_node_1(cluster).await;
@@ -164,7 +165,9 @@ fn records_written_without_the_bucket_survive_its_return() {
         cluster.simulation.sleep(2 * CLEANUP_TIME).await;
         assert_records(cluster, 0, 700).await;
         assert!(local_segments(cluster, 1)[0] > 400, "uploads continue");
-        assert_no_orphans(cluster).await;
+        let segments = objects(cluster, ObjectKind::Segment).await;
+        let is_kept = lost.iter().all(|it| it.base < 200 || segments.contains(it));
+        assert!(is_kept, "only the bucket has the lost brokers' records");
     });
 }
 

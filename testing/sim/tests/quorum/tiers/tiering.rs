@@ -329,7 +329,9 @@ fn deleted_topic_is_removed_from_the_bucket() {
         assert!(keys(cluster).await.len() > 5);
         admin.delete_topic(TOPIC).await.expect("the topic is deleted");
         cluster.simulation.sleep(CLEANUP_TIME).await;
-        assert_eq!(keys(cluster).await, ["owner"]);
+        let mut remaining = keys(cluster).await;
+        remaining.retain(|key| !key.starts_with("disks/"));
+        assert_eq!(remaining, ["owner"]);
     });
 }
 
@@ -365,6 +367,8 @@ fn writes_continue_during_a_bucket_outage_up_to_the_storage_limit() {
         cluster.simulation.set_bucket_faults(BucketFaults { refused: 1000, ..Default::default() });
         produce(cluster, 0..600).await;
         assert_records(cluster, 0, 600).await;
+        // A new cluster first tries its bucket after a second or two.
+        cluster.simulation.sleep(Duration::from_secs(3)).await;
         let options = ProducerOptions {
             delivery_timeout: Duration::from_secs(5),
             batch_bytes: VALUE_BYTES,
