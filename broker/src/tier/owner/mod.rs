@@ -173,7 +173,11 @@ impl BucketOwner {
             BucketError::Unavailable("the cluster has not claimed its bucket yet".to_owned())
         })?;
         if !self.is_disk_checked.load(Ordering::Relaxed) {
-            self.check_disk(node).await?;
+            // Only a failure to read the owner object counts as an outage of the whole bucket.
+            match self.requests.get(KEY.to_owned()).await {
+                Ok(_) | Err(BucketError::NotFound(_)) => self.check_disk(node).await?,
+                Err(error) => return Err(error),
+            };
         }
         self.claim_for(node, incarnation, Claim::Running).await
     }

@@ -88,7 +88,6 @@ impl BucketOwner {
     }
 
     async fn renew(&self, node: &Node, written: &mut Option<Written>) -> Result<(), BucketError> {
-        // The owner object comes first, because a failure to read it concerns the whole bucket.
         let owner = self.claim(node).await?;
         let is_own = self.check_disk(node).await?;
         let current = Written { version: node.state().version, at: node.world.clock.tick() };

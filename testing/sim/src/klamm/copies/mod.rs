@@ -173,7 +173,8 @@ impl Run {
             site.restart_rejoining();
             let states: Vec<NodeState> = site.ids().filter_map(|id| site.state(id)).collect();
             let exited = states.iter().find(|it| matches!(it, NodeState::Exited(_)));
-            assert!(exited.is_none(), "a node does not start: {exited:?}");
+            let seed = self.simulation.seed();
+            assert!(exited.is_none(), "seed {seed}: a node does not start: {exited:?}");
             if states.iter().all(|it| *it == NodeState::Serving) {
                 return;
             }

@@ -183,7 +183,11 @@ impl Run {
             messages.extend(node.describe_brokers().await.err().map(|error| error.to_string()));
         }
         let names_command = |message: &String| message.contains("cluster recover --from-snapshot");
-        assert!(messages.iter().any(names_command), "no node names the command: {messages:?}");
+        let seed = self.simulation.seed();
+        assert!(
+            messages.iter().any(names_command),
+            "seed {seed}: no node names the command: {messages:?}"
+        );
         false
     }
 
@@ -202,6 +206,10 @@ impl Run {
             site.start(id);
             self.sleep_up_to("between-starts", 2000).await;
         }
+        // Nodes that started before the recovered one may have formed the old quorum, and stopped.
+        self.simulation.sleep(START_TIME).await;
+        let has_exited = |id: &usize| matches!(site.state(*id), Some(NodeState::Exited(_)));
+        site.ids().filter(has_exited).for_each(|id| site.start(id));
     }
 
     /// Restores a backup onto new hosts. `voters` chooses the hosts in their voter list.
