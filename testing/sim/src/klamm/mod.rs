@@ -232,6 +232,8 @@ impl System for Klamm {
             Workload::Mirror => &mirror::FAULTS,
             Workload::Drills => &mirror::drills::STEPS,
             Workload::LastingFaults => &lasting::FAULTS,
+            // The last step needs other replicas.
+            Workload::Copies if self.brokers == 1 => &copies::FAULTS[..3],
             Workload::Copies => &copies::FAULTS,
             _ => &[],
         }
