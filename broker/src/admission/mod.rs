@@ -89,11 +89,6 @@ impl Admission {
     }
 
     fn admit(self: &Rc<Self>, id: PartitionId, mut write: Write) {
-        if let Write::Batch(batch) = &write
-            && let Some(missed) = &batch.produced.missed
-        {
-            self.replicas.expect_retry(id, missed);
-        }
         let key = (id, write.source());
         let is_first = !self.queues.borrow().contains_key(&key);
         if is_first && let Some(result) = self.check_now(id, &mut write) {

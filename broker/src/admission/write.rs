@@ -29,8 +29,6 @@ pub(crate) struct ProducedBatch {
     pub(crate) acks: Acks,
     /// The transactional producer, if the batch is transactional.
     pub(crate) writer: Option<Writer>,
-    /// An earlier batch of the same producer that was rejected because its topic was not known yet.
-    pub(crate) missed: Option<Header>,
     /// Whether replication through the bucket would hold back the producer.
     pub(crate) is_held_back: bool,
 }

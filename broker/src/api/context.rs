@@ -1,6 +1,6 @@
 //! The broker, connection and request state that is passed to request handlers.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 use wire::ownership::Actor;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
-use super::data::produce::EarlyRejections;
 use super::data::producer_watch::ProducerWatch;
 use super::settings::LogLevels;
 use super::share::SessionOwner;
@@ -93,9 +92,6 @@ pub(crate) struct ConnectionContext {
     pub(super) software: OnceCell<(Box<str>, Box<str>)>,
     /// The connection's entry in the old client metrics, once it has used an old API version.
     pub(crate) old_client: OnceCell<ClientGuard>,
-    /// Producers whose first batches were rejected because this broker did not know their topic
-    /// yet.
-    pub(crate) early_rejections: RefCell<EarlyRejections>,
     pub(super) producer_watch: ProducerWatch,
     pub(crate) validation_work: Arc<ConnectionWork>,
     /// The owner of this connection's share sessions, created by the first ShareFetch.
@@ -124,7 +120,6 @@ impl ConnectionContext {
             client: OnceCell::new(),
             software: OnceCell::new(),
             old_client: OnceCell::new(),
-            early_rejections: RefCell::default(),
             producer_watch: ProducerWatch::default(),
             validation_work: Arc::default(),
             share_sessions: OnceCell::new(),

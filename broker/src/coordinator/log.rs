@@ -82,6 +82,7 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
             | AppendRejection::Unvalidated(_)
             | AppendRejection::Mirrored(_)
             | AppendRejection::RetiredProducer
+            | AppendRejection::UnknownProducer
             | AppendRejection::ReadOnlyCopy => Unavailable::NotCoordinator,
         })
     }

@@ -12,7 +12,7 @@ use storage::{AppendError, WriteJob};
 use tokio::sync::oneshot;
 use wire::record::Header;
 
-use super::{Acks, AppendOutcome, Partition, WorkList};
+use super::{Acks, AppendOutcome, AppendRejection, Partition, WorkList};
 
 /// When to flush the records that were just written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +51,15 @@ impl Partition {
                 false
             }
         }
+    }
+
+    /// Checks whether the producer of a batch may append it now. `header` is `None` for a coordinator's batch.
+    pub(crate) fn check_producer(&self, header: Option<&Header>) -> Result<(), AppendRejection> {
+        self.settings.mirror.check_producer(header.map_or(-1, |it| it.producer_id))?;
+        if header.is_some_and(|it| self.log.producers().may_overtake(it)) {
+            return Err(AppendRejection::UnknownProducer);
+        }
+        Ok(())
     }
 
     /// Records that a batch was rejected and will be retried, so that its producer's later batches cannot overtake it.

@@ -186,7 +186,6 @@ impl ReplicaManager {
     /// Deletes a partition's log and releases its directory name, after a topic deletion or
     /// reassignment. Pending appends fail with `reason`.
     fn delete(self: &Rc<Self>, id: PartitionId, reason: &PartitionUnavailable) {
-        self.early_rejections.borrow_mut().remove(&id);
         if let Some(offline) = self.offline.borrow_mut().remove(&id) {
             let replicas = Rc::clone(self);
             self.node.supervisor.spawn_essential("set-log-aside", async move {

@@ -31,9 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use engine::log::Producers;
 use engine::log::admit::Origin;
-use engine::log::producers::GUARANTEED_PRODUCERS;
 use engine::{Now, Offset, TopicPartition};
 use storage::AppendError;
 use tokio::sync::{Notify, oneshot};
@@ -48,7 +46,7 @@ use crate::log_manager::LogManager;
 use crate::metrics::ShardCounters;
 use crate::node::Node;
 use crate::partition::{
-    Acks, AppendOutcome, AppendRejection, MirrorRole, Partition, PartitionRef, PartitionUnavailable,
+    Acks, AppendOutcome, AppendRejection, Partition, PartitionRef, PartitionUnavailable,
 };
 use crate::router::Router;
 
@@ -79,9 +77,6 @@ pub(crate) struct ReplicaManager {
     partitions: RefCell<BTreeMap<PartitionId, PartitionRef>>,
     /// Logs that could not be opened.
     offline: RefCell<BTreeMap<PartitionId, OfflineLog>>,
-    /// Producer state for batches that were rejected before the partition had a log, while an old
-    /// directory with its name was being removed.
-    early_rejections: RefCell<BTreeMap<PartitionId, Producers>>,
     /// Logs that were found at startup to have lost their tail, which a power loss does not
     /// explain.
     shortened_logs: RefCell<Vec<(PartitionId, LogDamage)>>,
@@ -123,7 +118,6 @@ impl ReplicaManager {
             node: Arc::clone(&logs.node),
             partitions: RefCell::default(),
             offline: RefCell::default(),
-            early_rejections: RefCell::default(),
             shortened_logs: RefCell::default(),
             corruption_found: Notify::new(),
             pending_writes: RefCell::default(),
@@ -192,9 +186,6 @@ impl ReplicaManager {
         }
         let mut log = self.logs.log_dir.create(&name, id.topic, Arc::clone(&settings.log));
         log.tail_mut().set_cap(self.tail_cap());
-        if let Some(rejections) = self.early_rejections.borrow_mut().remove(&id) {
-            log.producer_state_mut().replace(rejections);
-        }
         let partition = Rc::new(RefCell::new(Partition::new(id, log, settings, self.now())));
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
         self.newly_opened.borrow_mut().push(id);
@@ -227,20 +218,17 @@ impl ReplicaManager {
         let now = self.now();
         // Without a lease, only the followers can show that no other broker leads.
         let acks = if self.membership.lease.is_valid(now) { acks } else { Acks::All };
+        let header = Header::parse(&batch).ok();
         let writable = self.partition(id).map_err(AppendRejection::from).and_then(|partition| {
             self.check_append(&partition.borrow(), origin, acks, now)?;
-            let role = partition.borrow().settings().mirror.clone();
-            if role != MirrorRole::None {
-                let header = Header::parse(&batch).ok().filter(|_| origin.is_client());
-                role.check_producer(header.map_or(-1, |it| it.producer_id))?;
-            }
+            partition.borrow().check_producer(header.as_ref().filter(|_| origin.is_client()))?;
             Ok(partition)
         });
         let partition = match writable {
             Ok(partition) => partition,
             Err(error) => {
-                if let Ok(header) = Header::parse(&batch) {
-                    self.expect_retry(id, &header);
+                if let Some(header) = &header {
+                    self.expect_retry(id, header);
                 }
                 let _ = reply_tx.send(Err(error));
                 return;
@@ -265,19 +253,10 @@ impl ReplicaManager {
         self.check_append(&partition, origin, acks, self.now())
     }
 
-    /// Records that a batch was rejected and will be retried. A log accepts any sequence from a producer that it does not know,
-    /// so a later batch could otherwise overtake the retry (KAFKA-14359).
+    /// Records that a batch was rejected and will be retried, so that its producer's later batches cannot overtake it.
     pub(crate) fn expect_retry(self: &Rc<Self>, id: PartitionId, header: &Header) {
-        match self.partition(id) {
-            Ok(partition) => partition.borrow_mut().expect_retry(header, self.now()),
-            Err(PartitionUnavailable::BeingRemoved) => {
-                let mut rejections = self.early_rejections.borrow_mut();
-                let producers = rejections.entry(id).or_default();
-                producers.on_rejected(header, self.now().wall_ms);
-                // Every log may track this many producers, regardless of the memory budget.
-                producers.retain_most_recent(GUARANTEED_PRODUCERS);
-            }
-            Err(_) => {}
+        if let Ok(partition) = self.partition(id) {
+            partition.borrow_mut().expect_retry(header, self.now());
         }
     }
 

@@ -267,13 +267,7 @@ async fn produce(
 ) -> Result<(), ShareError> {
     let node = &share.replicas.node;
     if node.leader_of(target) == Some(node.id) {
-        let produced = ProducedBatch {
-            batch,
-            acks: Acks::All,
-            writer: None,
-            missed: None,
-            is_held_back: false,
-        };
+        let produced = ProducedBatch { batch, acks: Acks::All, writer: None, is_held_back: false };
         let appended = share.admission.produce(target, produced, &Arc::default());
         let outcome =
             node.world.clock.timeout(SHARE_WRITE_TIMEOUT, appended).await.and_then(Result::ok);

@@ -5,8 +5,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
 use wire::record::{BatchBuilder, Codec, NewRecord};
 use wire::{ProduceRequest, ProduceResponse, Records, frame};
-use world::World;
-use world::real::RealOptions;
 
 use crate::harness::{TestClient, text, with_broker, with_settings};
 use crate::settings::{BROKER, alter_incrementally};
@@ -61,7 +59,7 @@ fn second_batch_is_not_appended_before_the_rejected_first() {
         // The topic does not exist yet.
         assert_eq!(append(peer, 1000, 0).await, 3);
         peer.create("orders", 1).await;
-        assert_eq!(append(peer, 1000, 1).await, 45);
+        assert_eq!(append(peer, 1000, 1).await, 19);
         assert_eq!(append(peer, 1000, 0).await, 0);
         // The storage limit is reached.
         assert_eq!(append(peer, 2000, 0).await, 56);
@@ -74,20 +72,22 @@ fn second_batch_is_not_appended_before_the_rejected_first() {
     });
 }
 
-/// Another leader may have appended the first batch. Here a second connection to the same broker
-/// plays that part.
+/// The first batch may be waiting at the previous leader, or its producer's state may have expired.
 #[test]
-fn producer_continues_after_its_rejected_batch_was_appended_elsewhere() {
+fn unknown_producer_continues_its_sequence_only_on_retry() {
     with_broker(async |peer| {
-        assert_eq!(append(peer, 1000, 0).await, 3);
         peer.create("orders", 1).await;
-        let world = World::real(RealOptions::default());
-        let other =
-            world.net.connect("127.0.0.1", peer.port).await.expect("the broker is listening");
-        let first = std::mem::replace(&mut peer.stream, other);
-        assert_eq!(append(peer, 1000, 0).await, 0);
-        peer.stream = first;
-        assert_eq!(append(peer, 1000, 1).await, 0);
+        let first_batch_is_late = [(1, 19), (2, 45), (0, 0), (1, 0), (2, 0)];
+        let state_has_expired = [(7, 19), (8, 45), (7, 0), (8, 0)];
+        for (producer, steps) in [(1000, &first_batch_is_late[..]), (2000, &state_has_expired)] {
+            for (sequence, error) in steps {
+                assert_eq!(
+                    append(peer, producer, *sequence).await,
+                    *error,
+                    "{producer} {sequence}"
+                );
+            }
+        }
     });
 }
 

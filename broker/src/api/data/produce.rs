@@ -5,7 +5,6 @@
 //! written to the log and sent to consumers. A batch is copied only if it would keep a much larger
 //! frame in memory.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -46,55 +45,6 @@ const ZSTD_SINCE: i16 = 7;
 /// The minimum timeout when the leader is the only in-sync replica. The request's own timeout is
 /// meant for replication, and may be too short for the local disk.
 const LOCAL_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum number of early rejections that one connection tracks.
-const EARLY_REJECTIONS_MAX: usize = 1000;
-
-/// Batches that were rejected because this broker did not know their topic yet. Maps the producer
-/// ID, epoch and partition to the batch's sequence.
-///
-/// The client will retry such a batch, and its later batches must not be appended first. A log
-/// accepts any sequence from an unknown producer, and clients treat the later success as
-/// acknowledging the earlier batch too (KAFKA-14359). The rejection is therefore reported to the
-/// log before the next batch arrives. The log decides, because another leader may have appended the
-/// batch in the meantime.
-#[derive(Default)]
-pub(crate) struct EarlyRejections(BTreeMap<(i64, i16, Str, Uuid, i32), i32>);
-
-impl EarlyRejections {
-    /// Remembers the batch if `target` says that its topic or partition is unknown. The partition
-    /// is identified as in the request. Returns the header of an earlier, rejected batch that this
-    /// one would overtake.
-    fn track(
-        &mut self,
-        header: &Header,
-        (name, id, index): (&str, Uuid, i32),
-        target: Result<PartitionId, ErrorCode>,
-    ) -> Option<Header> {
-        if !header.has_producer() || (self.0.is_empty() && target.is_ok()) {
-            return None;
-        }
-        let producer = (header.producer_id, header.producer_epoch, Str::from(name), id, index);
-        let sequence = header.base_sequence;
-        match target {
-            Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
-                if self.0.len() < EARLY_REJECTIONS_MAX {
-                    self.0.entry(producer).or_insert(sequence);
-                }
-                None
-            }
-            Ok(_) => {
-                // A sequence at or below the rejected one means that the client has restarted from
-                // there.
-                let rejected_sequence = self
-                    .0
-                    .remove(&producer)
-                    .filter(|rejected_sequence| *rejected_sequence < sequence)?;
-                Some(Header { base_sequence: rejected_sequence, ..*header })
-            }
-            Err(_) => None,
-        }
-    }
-}
 
 /// A submitted batch whose result is pending.
 struct PendingPartition {
@@ -137,10 +87,7 @@ fn submit(ctx: &RequestContext, body: Body) -> Result<PendingProduce, String> {
     let oldest_timestamp = batches.iter().filter_map(|it| it.first_timestamp).min().unwrap_or(0);
     let watched = ctx.context.producer_watch.on_request(ctx, frame_bytes, oldest_timestamp);
     let is_held_back = watched.is_some_and(|it| it.is_held_back);
-    for PartitionBatch {
-        name, id, index, records, target, is_replicated, writer, missed, ..
-    } in batches
-    {
+    for PartitionBatch { name, id, index, records, target, is_replicated, writer, .. } in batches {
         let submitted = match (target, records) {
             (Err(code), _) => Err((code, None)),
             (Ok(_), None) => Err((
@@ -152,7 +99,7 @@ fn submit(ctx: &RequestContext, body: Body) -> Result<PendingProduce, String> {
                 let batch = storage::detach_from_request(frame.split_to(range.len()), frame_bytes);
                 consumed = range.end;
                 let acks = if acks == -1 { Acks::All } else { Acks::Leader };
-                let produced = ProducedBatch { batch, acks, writer, missed, is_held_back };
+                let produced = ProducedBatch { batch, acks, writer, is_held_back };
                 Ok(ctx.shard().admission.produce(target, produced, &ctx.context.validation_work))
             }
         };
@@ -170,8 +117,6 @@ struct PartitionBatch {
     first_timestamp: Option<i64>,
     /// The transactional producer, if the batch is transactional.
     writer: Option<Writer>,
-    /// An earlier batch that this one must not overtake.
-    missed: Option<Header>,
     is_replicated: bool,
     target: Result<PartitionId, ErrorCode>,
 }
@@ -189,7 +134,6 @@ fn parse_request(
         .transactional_id
         .is_none_or(|id| ctx.allows(Operation::Write, ResourceType::TransactionalId, id));
     let may_write = |topic: &str| ctx.allows(Operation::Write, ResourceType::Topic, topic);
-    let mut rejections = ctx.context.early_rejections.borrow_mut();
     let transactional_id = request.transactional_id.map(Str::from);
     let batches = request
         .partitions()
@@ -237,7 +181,6 @@ fn parse_request(
                 Some(topic) => Ok(PartitionId { topic: topic.id, index: partition.index }),
             };
             let index = partition.index;
-            let missed = header.and_then(|it| rejections.track(&it, (name, id, index), target));
             let is_replicated =
                 topic.and_then(|it| it.partition(index)).is_some_and(|it| it.isr.len() > 1);
             PartitionBatch {
@@ -248,7 +191,6 @@ fn parse_request(
                 records: partition.records,
                 first_timestamp: header.map(|it| it.base_timestamp),
                 writer,
-                missed,
                 target,
             }
         })

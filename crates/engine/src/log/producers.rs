@@ -7,13 +7,13 @@
 //!   epoch 3, seq 40–41 → duplicate, if it is one of the last five batches
 //!   epoch 3, seq 44    → OutOfOrder
 //!   epoch 4, seq 0     → next; any other sequence is OutOfOrder
-//! unknown producer     → any sequence is next
+//! unknown producer     → sequence 0 is next; any other is rejected once, and then next
 //!   after a rejection  → later sequences are OutOfOrder until that batch is retried
 //! ```
 //!
-//! Accepting any sequence from an unknown producer follows Kafka 4. A producer's state can expire
-//! or be deleted with its records, and rejecting it then, as `UNKNOWN_PRODUCER_ID` did, had no
-//! benefit. Sequences wrap from 2^31 - 1 to 0. If there are too many producers, the one idle for
+//! A producer's state can expire or be deleted with its records, so an unknown producer may
+//! continue at any sequence, as in Kafka 4. See [`Producers::may_overtake`] for why it has to retry
+//! first. Sequences wrap from 2^31 - 1 to 0. If there are too many producers, the one idle for
 //! longest is evicted first, because it is the least likely to retry a batch that is already in the
 //! log.
 //!
@@ -352,15 +352,32 @@ impl Producers {
         }
     }
 
-    /// Records that a batch was rejected and will be retried. If its producer is unknown, later
-    /// batches must not be appended first, because clients take their success to cover the earlier
-    /// batch too (KAFKA-14359).
+    /// Whether this batch could be ahead of an earlier one that the log has never seen, such as one
+    /// that waits at the previous leader. If it were appended, clients would take its success to
+    /// cover the earlier batch too, or retry that one until it expires (KAFKA-14359). A client
+    /// retries in order, so the caller rejects the batch and calls [`Self::on_rejected`].
+    pub fn may_overtake(&self, header: &Header) -> bool {
+        header.has_producer() && header.base_sequence > 0 && self.get(header.producer_id).is_none()
+    }
+
+    /// Records that a batch was rejected and will be retried. If the log has no batch of its
+    /// producer, later batches must not be appended first.
     pub fn on_rejected(&mut self, header: &Header, now_ms: i64) {
-        if header.has_producer() && self.get(header.producer_id).is_none() {
-            self.evict_if_full(MAX_PRODUCERS);
-            let mut producer = Producer::new(header.producer_epoch, now_ms);
-            producer.first_sequence = header.base_sequence.max(0);
-            self.by_id.insert(header.producer_id, Box::new(producer));
+        if !header.has_producer() {
+            return;
+        }
+        let sequence = header.base_sequence.max(0);
+        match self.by_id.get_mut(&header.producer_id) {
+            Some(producer) if producer.epoch == header.producer_epoch => {
+                producer.first_sequence = producer.first_sequence.min(sequence);
+            }
+            Some(_) => {}
+            None => {
+                self.evict_if_full(MAX_PRODUCERS);
+                let mut producer = Producer::new(header.producer_epoch, now_ms);
+                producer.first_sequence = sequence;
+                self.by_id.insert(header.producer_id, Box::new(producer));
+            }
         }
     }
 
@@ -526,6 +543,21 @@ mod tests {
             producers.on_rejected(&first, 0);
             assert_eq!(producers.check(&second), Ok(SequenceCheck::Next));
         }
+    }
+
+    #[test]
+    fn unknown_producer_retries_before_it_continues_its_sequence() {
+        let mut producers = Producers::default();
+        let [first, second] = [0, 5].map(|sequence| header(3, sequence, 0, 5));
+        assert!(!producers.may_overtake(&first));
+        assert!(producers.may_overtake(&second));
+        producers.on_rejected(&second, 0);
+        assert!(!producers.may_overtake(&second));
+        assert_eq!(producers.check(&second), Ok(SequenceCheck::Next));
+        // The earlier batch arrives after all, and is rejected for another reason.
+        producers.on_rejected(&first, 0);
+        let out_of_order = SequenceError::OutOfOrder { producer_id: 1, expected: 0, found: 5 };
+        assert_eq!(producers.check(&second), Err(out_of_order));
     }
 
     #[test]

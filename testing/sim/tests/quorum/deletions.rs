@@ -261,7 +261,7 @@ async fn append(cluster: &Cluster, id: i32, sequence: i32) -> Option<ErrorCode> 
 
 /// If the later batch succeeded, the client would take the rejected one as acknowledged too.
 #[test]
-fn later_batch_is_out_of_order_after_a_rejection_during_directory_deletion() {
+fn later_batch_is_rejected_after_a_rejection_during_directory_deletion() {
     run(176, async |cluster| {
         let via = cluster.wait_until_ready().await;
         let broker = others(via, via)[0];
@@ -276,8 +276,8 @@ fn later_batch_is_out_of_order_after_a_rejection_during_directory_deletion() {
         cluster.simulation.sleep(Duration::from_millis(500)).await;
         assert_eq!(append(cluster, broker, 0).await, Some(ErrorCode::NotLeaderOrFollower));
         cluster.simulation.sleep(Duration::from_secs(5)).await;
-        let (out_of_order, accepted) = (ErrorCode::OutOfOrderSequenceNumber, ErrorCode::None);
-        for (sequence, expected) in [(1, out_of_order), (0, accepted), (1, accepted)] {
+        let (retry, accepted) = (ErrorCode::NotEnoughReplicas, ErrorCode::None);
+        for (sequence, expected) in [(1, retry), (0, accepted), (1, accepted)] {
             assert_eq!(
                 append(cluster, broker, sequence).await,
                 Some(expected),

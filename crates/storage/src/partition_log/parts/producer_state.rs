@@ -67,8 +67,7 @@ impl ProducerState {
         &self.producers
     }
 
-    /// Replaces all producers. An empty log starts with the rejections that were recorded before it existed.
-    pub fn replace(&mut self, producers: Producers) {
+    fn replace(&mut self, producers: Producers) {
         self.producers = producers;
         self.share.enforce_limit(&mut self.producers);
     }
