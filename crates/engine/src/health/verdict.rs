@@ -8,7 +8,8 @@
 //! | has no peer to be compared with | no |
 //! | would make more than half of the live nodes degraded | no |
 //!
-//! A node with a symptom takes the place of one that only waits for its return.
+//! A node with a symptom takes the place of one that only waits for its return. A degraded node is
+//! not compared with such a node, or two that stall alike would take each other's place in turn.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -53,11 +54,21 @@ struct Symptom {
     stall: Duration,
 }
 
+/// A node that is no measure for the others in this respect.
+type Suspect = (BrokerId, DegradedReason);
+
 /// Returns the degraded nodes among `nodes`, which all have the same role.
 pub(super) fn judge(nodes: &[Node<'_>], timeout: Duration) -> Vec<Verdict> {
+    let degraded: Vec<Suspect> =
+        nodes.iter().filter_map(|node| Some((node.id, node.degradation?.reason))).collect();
+    let mut suspects = degraded.clone();
+    for node in nodes.iter().filter(|node| node.degradation.is_none()) {
+        suspects.extend(symptom(node, nodes, &degraded, timeout).map(|it| (node.id, it.reason)));
+    }
     let mut candidates = Vec::new();
     for node in nodes {
-        let symptom = symptom(node, nodes, timeout);
+        let ignored = if node.degradation.is_some() { &suspects } else { &degraded };
+        let symptom = symptom(node, nodes, ignored, timeout);
         let is_known = node.is_live && node.report.is_some();
         let is_held =
             |it: &Degradation| !is_known || node.healthy_for < healthy_period(it.relapses);
@@ -80,20 +91,27 @@ fn healthy_period(relapses: u8) -> Duration {
 }
 
 /// Returns the first way in which a node stalls while its peers do not.
-fn symptom(node: &Node<'_>, nodes: &[Node<'_>], timeout: Duration) -> Option<Symptom> {
+fn symptom(
+    node: &Node<'_>,
+    nodes: &[Node<'_>],
+    ignored: &[Suspect],
+    timeout: Duration,
+) -> Option<Symptom> {
     if !node.is_live {
         return None;
     }
     // A lower bar for staying keeps a node that is near the limit from going back and forth.
     let weight = if node.degradation.is_some() { 2 } else { 1 };
     DegradedReason::ALL.iter().find_map(|&reason| {
-        let is_degraded_alike =
-            |it: &Node<'_>| it.degradation.is_some_and(|it| it.reason == reason);
-        let is_peer = |it: &&Node<'_>| it.id != node.id && it.is_live && !is_degraded_alike(it);
+        let is_peer =
+            |it: &&Node<'_>| it.id != node.id && it.is_live && !ignored.contains(&(it.id, reason));
         let peers: Vec<&Node<'_>> = nodes.iter().filter(is_peer).collect();
         let comparison = match reason {
-            DegradedReason::DiskStalled => compare_parts(node, &peers, |it| it.disk),
-            DegradedReason::ShardStalled => compare_parts(node, &peers, |it| it.shards),
+            DegradedReason::DiskStalled => compare_parts(node, &peers, |it| it.disk, |it| it.disk),
+            // When all disks stall, only the shards that happen to write are blocked.
+            DegradedReason::ShardStalled => {
+                compare_parts(node, &peers, |it| it.shards, |it| it.shards.max(it.disk))
+            }
             DegradedReason::Unreachable => compare_links(node, &peers, timeout / weight),
         };
         let Comparison { own, usual } = comparison?;
@@ -111,10 +129,11 @@ struct Comparison {
 fn compare_parts(
     node: &Node<'_>,
     peers: &[&Node<'_>],
-    part: fn(&HealthReport) -> Stall,
+    own_part: fn(&HealthReport) -> Stall,
+    peer_part: fn(&HealthReport) -> Stall,
 ) -> Option<Comparison> {
-    let peaks = peers.iter().filter_map(|peer| Some(part(peer.report?).peak));
-    Some(Comparison { own: part(node.report?).current, usual: upper_median(peaks.collect())? })
+    let peaks = peers.iter().filter_map(|peer| Some(peer_part(peer.report?).peak));
+    Some(Comparison { own: own_part(node.report?).current, usual: upper_median(peaks.collect())? })
 }
 
 /// Compares most of a node's links with the links between its peers, unless they stall for less

@@ -93,6 +93,7 @@ fn node_is_judged_against_its_peers() {
         ("disk=7|disk=0/2|", ""),
         ("disk=8|disk=0/2|", "1:disk"),
         ("disk=3|shard=2|", "1:disk"),
+        ("disk=9 shard=9|disk=9|disk=9", ""),
         ("disk=9|disk=9|||", "1:disk 2:disk"),
         ("disk=9|disk=9|disk=9||", ""),
         ("disk=9", ""),
@@ -118,7 +119,7 @@ fn node_is_unreachable_if_most_of_its_links_stall() {
         ("|1=9|1=9||", ""),
         ("|1=9|1=9|1=9|", "1:network"),
         ("2=9|1=9|1=9 2=9|1=9 2=9|1=9 2=9", ""),
-        ("was=network 2=9|1=9|1=9 2=9|1=9 2=9|1=9 2=9", "2:network 1:network?"),
+        ("was=network 2=9|1=9|1=9 2=9|1=9 2=9|1=9 2=9", "1:network 2:network"),
         ("was=network 2=9|was=network 1=9|1=9 2=9|1=9 2=9|1=9 2=9", "1:network 2:network"),
     ]);
 }
@@ -142,9 +143,11 @@ fn degraded_node_returns_after_a_period_that_grows() {
 #[test]
 fn at_most_half_of_the_live_nodes_are_degraded() {
     check(&[
-        ("disk=4|shard=5|", "2:shard"),
-        ("was=disk disk=4|shard=5|", "1:disk"),
+        ("disk=4|shard=20|", "2:shard"),
+        ("was=disk disk=4|shard=20|", "1:disk"),
         ("was=disk disk=0/60|disk=3|", "2:disk"),
+        ("was=disk disk=9|disk=9|", "1:disk"),
+        ("was=disk disk=9|disk=9|disk=9", "1:disk?"),
         ("was=disk fenced|disk=3|", "2:disk"),
         ("was=disk disk=9|fenced|fenced", ""),
     ]);
@@ -158,5 +161,30 @@ proptest! {
     ) {
         let nodes: Vec<String> = stalls.iter().map(|stall| format!("{part}={stall}")).collect();
         prop_assert_eq!(verdicts(&nodes.join("|")), "");
+    }
+
+    #[test]
+    fn decisions_settle_while_the_reports_stay_the_same(
+        nodes in prop::collection::vec(
+            (0_u32..12, 0_u32..12, prop::sample::select(vec!["", "was=disk", "was=shard"])),
+            2..7,
+        ),
+    ) {
+        let mut previous: Vec<String> = nodes.iter().map(|(_, _, was)| (*was).to_owned()).collect();
+        let mut rounds = Vec::new();
+        for _ in 0..8 {
+            let words = nodes.iter().zip(&previous).map(|((disk, shard, _), was)| {
+                // Half of the parts do not stall.
+                format!("disk={} shard={} {was}", disk.saturating_sub(5), shard.saturating_sub(5))
+            });
+            let round = verdicts(&words.collect::<Vec<_>>().join("|"));
+            previous.fill(String::new());
+            for (id, reason) in round.split_whitespace().filter_map(|it| it.split_once(':')) {
+                let index = id.parse::<usize>().unwrap() - 1;
+                previous[index] = format!("was={}", reason.trim_end_matches('?'));
+            }
+            rounds.push(previous.clone());
+        }
+        prop_assert_eq!(&rounds[6], &rounds[7]);
     }
 }
