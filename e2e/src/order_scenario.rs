@@ -116,7 +116,8 @@ pub fn run_on(
                     result = result.and(Err(anyhow!("not every broker was killed: {kills} kills")));
                 }
             }
-            Err(error) => result = result.and(Err(error)),
+            Err(error) if result.is_ok() => result = Err(error),
+            Err(error) => result = result.context(format!("a broker did not recover ({error:#})")),
         }
     }
     let abort_reason = result.err().map(|error| format!("{error:#}"));
@@ -438,7 +439,7 @@ impl OrderScenario<'_> {
             self.program.feed(&mut producer, order)?;
         }
         producer.close_input();
-        let status = producer.wait(TIMEOUT)?;
+        let status = producer.wait(TIMEOUT).with_context(|| producer.recent_output())?;
         ensure!(status.success(), "the producer ended with {status}\n{}", producer.recent_output());
         let mut positions = BTreeMap::new();
         let count = producer.with_events(|events| {

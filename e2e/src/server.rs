@@ -54,7 +54,6 @@ pub struct ServerOptions<'a> {
 
 /// A server process and its directory: one broker, or several on consecutive ports.
 pub struct Server {
-    dir: TempDir,
     port: u16,
     brokers: u16,
     topics: Vec<Topic>,
@@ -63,6 +62,8 @@ pub struct Server {
     endpoint: Option<String>,
     launch: LaunchTarget,
     process: Option<Process>,
+    /// Last, so that it is deleted after the process has ended.
+    dir: TempDir,
 }
 
 enum LaunchTarget {

@@ -38,6 +38,8 @@ pub use product::{Product, SECOND_CLUSTER};
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout for one request to one broker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a page of metrics, which callers do not ask for again.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The name of the quorum's log in DescribeQuorum.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -69,13 +71,14 @@ pub struct Machine {
 
 /// A running cluster of brokers 1, 2, …, which are all controllers too.
 pub struct Cluster {
-    dir: TempDir,
     product: Product,
     network: Option<Network>,
     settings: Vec<String>,
     prefix: Vec<OsString>,
     nodes: Vec<Node>,
     brokers: BTreeMap<i32, Process>,
+    /// Last, so that it is deleted after the brokers have ended.
+    dir: TempDir,
 }
 
 /// The addresses and machine of a broker.
@@ -292,7 +295,7 @@ impl Cluster {
     pub fn metrics(&self) -> Result<String> {
         self.brokers
             .keys()
-            .map(|id| get(self.nodes[index(*id)].http, "/metrics", REQUEST_TIMEOUT))
+            .map(|id| get(self.nodes[index(*id)].http, "/metrics", SCRAPE_TIMEOUT))
             .collect()
     }
 

@@ -68,20 +68,40 @@ fn lag_matches_kafka_consumer_groups_before_and_after_failover() -> Result<()> {
 #[test]
 fn the_lag_in_time_is_that_of_the_oldest_unread_record_and_ends_when_offsets_expire() -> Result<()>
 {
+    let Some(kafka) = Kafka::find()? else { return Ok(()) };
+    let settings = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500"];
+    let cluster = Cluster::start(3, &settings)?;
+    let oldest_unread_ms = leave_records_unread(&cluster)?;
+    let error_s = wait_until_every(POLL_INTERVAL, "the time lag is reported", TIMEOUT, || {
+        time_lag_error_s(&cluster, oldest_unread_ms)
+    })?;
     // Any other record would be off by at least 300 s.
-    check_lag_in_time(60.0)
+    ensure!(error_s.abs() < 150.0, "the metric is off by {error_s} s");
+    compare(&kafka, &cluster, &[("shop", "orders", None)])
 }
 
 #[test]
 #[ignore = "a benchmark; `cargo xtask timings` runs it"]
 fn benchmark_the_lag_in_time_is_accurate_to_a_second() -> Result<()> {
-    check_lag_in_time(1.0)
+    let cluster = Cluster::start(3, &[])?;
+    let oldest_unread_ms = leave_records_unread(&cluster)?;
+    // Scrape at a fixed interval, like Prometheus. Brokers learn the interval from the first three
+    // scrapes.
+    let start = Instant::now();
+    for scrape in 0..8 {
+        std::thread::sleep((scrape * SCRAPE_INTERVAL).saturating_sub(start.elapsed()));
+        let error_s = time_lag_error_s(&cluster, oldest_unread_ms)?;
+        if scrape >= 3 {
+            let error_s = error_s.context("the time lag metric is missing")?;
+            println!("the metric is off by {error_s:.3} s");
+            ensure!(error_s.abs() <= 1.0, "the error exceeds a second");
+        }
+    }
+    Ok(())
 }
 
-fn check_lag_in_time(tolerance_s: f64) -> Result<()> {
-    let Some(kafka) = Kafka::find()? else { return Ok(()) };
-    let settings = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500"];
-    let cluster = Cluster::start(3, &settings)?;
+/// Lets the group `shop` lag, and returns the timestamp of its oldest unread record.
+fn leave_records_unread(cluster: &Cluster) -> Result<i64> {
     cluster.create_topic("orders", 2)?;
     // One batch per partition. The oldest unconsumed record is in the middle of a batch, between
     // records with other timestamps.
@@ -91,21 +111,13 @@ fn check_lag_in_time(tolerance_s: f64) -> Result<()> {
     cluster.produce("orders -p 0 --json", &[900, 600, 300].map(record).concat())?;
     cluster.produce("orders -p 1 --json", &[1200, 30].map(record).concat())?;
     cluster.commit("shop", "orders", &[1, 1])?;
-    let age_s = || 600.0 + (now_ms() - start_ms) as f64 / 1000.0;
+    Ok(start_ms - 600_000)
+}
 
-    // Scrape at a fixed interval, like Prometheus. Brokers learn the interval from the first three
-    // scrapes.
-    let start = Instant::now();
-    for scrape in 0..8 {
-        std::thread::sleep((scrape * SCRAPE_INTERVAL).saturating_sub(start.elapsed()));
-        let (actual, reported) = (age_s(), sum(&cluster.metrics()?, "klamm_group_lag_seconds"));
-        if scrape >= 3 {
-            let error = reported.context("the time lag metric is missing")? - actual;
-            println!("the lag is {actual} s; the metric is off by {error:.3} s");
-            ensure!(error.abs() <= tolerance_s, "the error exceeds the tolerance");
-        }
-    }
-    compare(&kafka, &cluster, &[("shop", "orders", None)])
+/// Returns by how much the reported time lag exceeds the age of this timestamp, if there is one.
+fn time_lag_error_s(cluster: &Cluster, oldest_unread_ms: i64) -> Result<Option<f64>> {
+    let actual = (now_ms() - oldest_unread_ms) as f64 / 1000.0;
+    Ok(sum(&cluster.metrics()?, "klamm_group_lag_seconds").map(|reported| reported - actual))
 }
 
 /// Creates the topics and groups of [`CASES`]. Returns the consumer processes, which must keep
