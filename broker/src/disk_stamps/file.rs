@@ -1,7 +1,7 @@
 //! The file `disk-history`, which is overwritten in place.
 //!
 //! ```text
-//! version u8 │ length u16 │ crc32c u32 │ file ID │ known from │ own stamps │ other nodes' stamps
+//! version u8 │ length u16 │ crc32c u32 │ file ID │ may be a copy │ known from │ own stamps │ other nodes' stamps
 //! ```
 //!
 //! A missing or empty file is an empty history. An unreadable one, as after a torn write, is an
@@ -33,6 +33,9 @@ const PAGE_BYTES_MAX: u64 = 64 << 10;
 pub(super) struct Content {
     /// The [`Disk::file_id`] of the data directory, or 0 if it is unknown.
     pub(super) file_id: u64,
+    /// Whether a process started on this disk as on a snapshot, and the bucket has not shown since
+    /// that no original runs.
+    pub(super) may_be_copy: bool,
     pub(super) history: DiskHistory,
     /// The last stamp that this node has seen of each other node's disk.
     pub(super) seen: BTreeMap<BrokerId, DiskStamp>,
@@ -47,6 +50,7 @@ impl Content {
         let count = |len: usize| i16::try_from(len).expect("the lists are bounded");
         let mut writer = Writer::new();
         writer.i64(self.file_id.cast_signed());
+        writer.bool(self.may_be_copy);
         writer.i64(self.history.known_from);
         writer.i16(count(self.history.stamps.len()));
         self.history.stamps.iter().for_each(|stamp| stamp.write(&mut writer));
@@ -71,12 +75,18 @@ impl Content {
         }
         let read = |reader: &mut Reader| -> Result<Self, DecodeError> {
             let file_id = reader.i64()?.cast_unsigned();
+            let may_be_copy = reader.bool()?;
             let known_from = reader.i64()?;
             let stamps = (0..reader.i16()?).map(|_| DiskStamp::read(reader));
             let history = DiskHistory { known_from, stamps: stamps.collect::<Result<_, _>>()? };
             let seen =
                 (0..reader.i16()?).map(|_| Ok((BrokerId(reader.i32()?), DiskStamp::read(reader)?)));
-            Ok(Self { file_id, history, seen: seen.collect::<Result<_, DecodeError>>()? })
+            Ok(Self {
+                file_id,
+                may_be_copy,
+                history,
+                seen: seen.collect::<Result<_, DecodeError>>()?,
+            })
         };
         read(&mut Reader::new(Bytes::copy_from_slice(body))).ok()
     }
@@ -114,6 +124,7 @@ mod tests {
             DiskStamp { directory: wire::Uuid([1; 16]), broker_epoch: 3, process: -4, count: 5 };
         let content = Content {
             file_id: u64::MAX,
+            may_be_copy: true,
             history: DiskHistory { known_from: 2, stamps: vec![stamp; 2] },
             seen: [(BrokerId(7), stamp)].into(),
         };

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use engine::BrokerId;
 use engine::disk_history::{BucketVerdict, StoredStamp, judge_stored_stamp};
 use engine::metadata::ClusterIncarnation;
+use storage::LogDir;
 use wire::private::stamps::{DiskStamp, Stamps};
 use wire::{TaggedFields, Uuid};
 use world::sync::lock;
@@ -71,8 +72,8 @@ impl CopyError {
             ),
             Self::AheadOfCluster(leader) => format!(
                 "{path} is newer than the running cluster, whose node {leader} has started from an \
-                 older copy of its disk; hint: to keep the newer data, stop all nodes and run {recover} \
-                 on the voter with the newest disk; to give it up, empty this directory"
+                 older copy of its disk; hint: stop all nodes and run {recover} on the voter with \
+                 the newest disk"
             ),
         }
     }
@@ -84,7 +85,8 @@ pub(crate) struct DiskStamps {
     dir: PathBuf,
     directory: Uuid,
     process: i64,
-    previous_process: Option<i64>,
+    /// The processes that joined the cluster with this disk before, as far as it remembers.
+    earlier_processes: Vec<i64>,
     is_file_copy: bool,
     state: Mutex<State>,
     /// Held during a write, so that the file never goes back.
@@ -102,19 +104,25 @@ struct State {
 }
 
 impl DiskStamps {
-    /// Reads the history in the data directory `dir`, which has the ID `directory`. It blocks.
-    pub(crate) fn open(world: &World, dir: &Path, directory: Uuid) -> io::Result<Self> {
+    /// Reads the history in a data directory, which has the ID `directory`. It blocks.
+    pub(crate) fn open(world: &World, log_dir: &LogDir, directory: Uuid) -> io::Result<Self> {
+        let dir = log_dir.path();
         let stored = Content::read(&*world.disk, dir)?;
         let file_id = world.disk.file_id(dir).unwrap_or(0);
+        let is_file_copy = stored.file_id != 0 && file_id != 0 && stored.file_id != file_id;
+        // A snapshot of a running node cannot be told from its disk after a power loss.
+        let is_like_snapshot = !log_dir.was_clean() && (is_file_copy || !log_dir.is_same_boot());
+        let may_be_copy =
+            stored.may_be_copy || (is_like_snapshot && !stored.history.stamps.is_empty());
         Ok(Self {
             world: world.clone(),
             dir: dir.to_owned(),
             directory,
             process: world.rng.next_u64("process-id").cast_signed(),
-            previous_process: stored.history.stamps.last().map(|stamp| stamp.process),
-            is_file_copy: stored.file_id != 0 && file_id != 0 && stored.file_id != file_id,
+            earlier_processes: stored.history.stamps.iter().map(|it| it.process).collect(),
+            is_file_copy,
             state: Mutex::new(State {
-                content: Content { file_id, ..stored },
+                content: Content { file_id, may_be_copy, ..stored },
                 broker_epoch: None,
                 synced: None,
                 is_older_copy: false,
@@ -134,9 +142,19 @@ impl DiskStamps {
         self.process
     }
 
-    /// Returns the ID of the last process that joined the cluster with this disk.
-    pub(crate) fn previous_process(&self) -> Option<i64> {
-        self.previous_process
+    /// Returns the IDs of the last processes that joined the cluster with this disk.
+    pub(crate) fn earlier_processes(&self) -> &[i64] {
+        &self.earlier_processes
+    }
+
+    /// Whether this disk could be a snapshot of one that is still in use.
+    pub(crate) fn may_be_copy(&self) -> bool {
+        lock(&self.state).content.may_be_copy
+    }
+
+    /// Records that no original runs. The next write stores it.
+    pub(crate) fn confirm_as_only_copy(&self) {
+        lock(&self.state).content.may_be_copy = false;
     }
 
     /// Whether the directory was copied file by file since the last process wrote its stamp.
@@ -191,10 +209,16 @@ impl DiskStamps {
         Stamps { is_behind: self.is_behind(request), ..self.for_request(peer) }
     }
 
-    /// Whether the sender of `stamps` has seen a state that this disk never reached.
+    /// Whether the sender of `stamps` has seen a state that this disk never reached, or the disk that
+    /// has replaced it.
     pub(crate) fn is_behind(&self, stamps: &Stamps) -> bool {
-        let history = &lock(&self.state).content.history;
-        stamps.seen.is_some_and(|seen| history.is_behind(self.directory, &seen))
+        let Some(seen) = stamps.seen else { return false };
+        let state = lock(&self.state);
+        let history = &state.content.history;
+        // A running node may have taken its place back.
+        let is_starting = state.broker_epoch.is_none();
+        history.is_behind(self.directory, &seen)
+            || (is_starting && history.is_replaced(self.directory, &seen))
     }
 
     /// Returns the stamps in a quorum message to this node, after comparing its disk with them.

@@ -78,6 +78,13 @@ impl Partition {
             self.commit(tier.end);
             return self.step(Event::RemoteChecked);
         }
+        if self.fetcher_key().is_none() {
+            // After a recovery, the elected log may have acknowledged records of another history.
+            let differs_from =
+                manifest.first_difference(self.log.epochs(), start, end.min(tier.end));
+            let keep_from = differs_from.into_iter().chain(self.remote_check.keep_from()).min();
+            self.remote_check.keep_on_reset(keep_from);
+        }
         let epochs = manifest.epochs().clone();
         self.remote_check.plan_reset(ResetState {
             start: tier.start,

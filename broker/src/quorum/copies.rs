@@ -9,7 +9,7 @@
 //! | Another process answers at its registered address, or at the leader's | Stops: the original runs |
 //! | The leader's disk is older than this node has seen it | Stops: it is newer than the cluster |
 //! | Its disk is behind, and the stamp that the leader sees keeps changing | Stops: the original runs |
-//! | Its disk is behind | Restarts, and rejoins with a new directory ID |
+//! | Its disk is behind, or was replaced | Restarts, and rejoins with a new directory ID |
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ async fn find_original(core: &Core, asked: &mut Option<Address>) -> Option<CopyE
     let (hello, stamps) = greet(core, core.identity.id(), &address).await.ok()?;
     let is_this_process = stamps.is_some_and(|it| it.process == core.identity.disk.process());
     // The original may have been given another disk since this copy was taken.
-    let is_successor = core.identity.disk.previous_process().is_some()
+    let is_successor = !core.identity.disk.earlier_processes().is_empty()
         && hello.members.contains(&(core.identity.id(), hello.directory));
     let is_original = hello.directory == core.identity.directory || is_successor;
     (is_original && !is_this_process).then(|| in_use_at(&address))

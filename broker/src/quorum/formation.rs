@@ -90,6 +90,8 @@ enum FormationAction {
     MajorityLost { surviving_node: u64, lost: Vec<u64> },
     /// A majority is lost, and these of its nodes run on older copies of their disks.
     MajorityRestored { copies: Vec<u64> },
+    /// The quorum was recovered on this node, and also on `other`.
+    RecoveredTwice { other: u64 },
     /// All disks are empty, but a cluster with this ID has existed.
     AllDisksEmpty,
     /// This node's lineage is superseded: `successor` has data of a newer one.
@@ -110,12 +112,7 @@ fn decide_action(
     if let Some((successor, newest)) = newest.filter(|_| !local.is_empty) {
         match local.lineage.relation_of(newest.lineage) {
             Relation::Newer => return FormationAction::Rejoin { successor },
-            Relation::Conflicting => {
-                return FormationAction::Wait(format!(
-                    "the quorum was recovered independently on this node and on node {successor}; \
-                     hint: choose one to keep, and empty the data directory of the other"
-                ));
-            }
+            Relation::Conflicting => return FormationAction::RecoveredTwice { other: successor },
             Relation::Same | Relation::Older => {}
         }
     }
@@ -201,6 +198,14 @@ fn majority_lost_message(surviving_node: u64, lost: &[u64], dir: Option<&Path>) 
     )
 }
 
+/// The error for two recoveries of which neither supersedes the other.
+pub(super) fn recovered_twice_message(other: u64) -> String {
+    format!(
+        "the quorum was recovered independently on this node and on node {other}; hint: stop all \
+         nodes, and repeat `klamm cluster recover` on only one of them"
+    )
+}
+
 /// The error for a clone that has no copy of the original's metadata.
 const NOTHING_TO_CLONE: &str = "klamm.clone.of is set, but the voter with the lowest id has an empty disk; hint: \
                                 start it from a snapshot of the original's node with that id";
@@ -271,23 +276,26 @@ pub(super) async fn form(core: Core) {
     let mut warnings = WarningLimiter::default();
     let mut is_blocked = false;
     loop {
-        if has_live_leader(&core) {
+        let has_leader = has_live_leader(&core);
+        let blocked = if has_leader {
+            find_other_recovery(&core, &peers).await
+        } else {
+            poll_voters(&core, &peers).await
+        };
+        if let Some(blocked) = blocked {
+            core.no_leader_reason.replace(blocked.reason.clone());
+            // A starting node logs what it waits for.
+            if blocked.is_lost || core.identity.disk.has_joined() || core.leader().is_some() {
+                warnings.warn(clock.tick(), &blocked);
+            }
+            if blocked.is_lost {
+                is_blocked = true;
+                core.not_ready.set(blocked.reason);
+            }
+        } else if has_leader {
             warnings = WarningLimiter::default();
             if std::mem::take(&mut is_blocked) {
                 core.not_ready.clear();
-            }
-        } else {
-            let blocked = poll_voters(&core, &peers).await;
-            if let Some(blocked) = blocked {
-                core.no_leader_reason.replace(blocked.reason.clone());
-                // A starting node logs what it waits for.
-                if blocked.is_lost || core.identity.disk.has_joined() || core.leader().is_some() {
-                    warnings.warn(clock.tick(), &blocked);
-                }
-                if blocked.is_lost {
-                    is_blocked = true;
-                    core.not_ready.set(blocked.reason);
-                }
             }
         }
         clock.sleep(POLL_INTERVAL).await;
@@ -301,9 +309,8 @@ struct BlockedReason {
     is_lost: bool,
 }
 
-/// Polls the other voters and executes the resulting action.
-async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<BlockedReason> {
-    let local_id = core.identity.id();
+/// Returns the status of each of `peers` that responds.
+async fn greet_all(peers: &BTreeMap<u64, Peer>) -> BTreeMap<u64, Option<Hello>> {
     let responses = join_all(peers.iter().map(|(id, peer)| async move {
         let response: Result<Hello, PeerError> =
             peer.call(MessageKind::Hello, &(), HELLO_TIMEOUT).await;
@@ -312,7 +319,28 @@ async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<Blocked
         });
         (*id, response.ok())
     }));
-    let responses = responses.await.into_iter().collect();
+    responses.await.into_iter().collect()
+}
+
+/// Looks for a node that was recovered too. Each leads a quorum of its own, so no Raft message
+/// would reveal it.
+async fn find_other_recovery(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<BlockedReason> {
+    if core.lineage_store.current().recoveries == 0 || !is_only_voter(core) {
+        return None;
+    }
+    let responses = greet_all(peers).await;
+    match decide_action(core.identity.id(), &hello(core), &responses, false) {
+        FormationAction::RecoveredTwice { other } => {
+            Some(BlockedReason { reason: recovered_twice_message(other), is_lost: true })
+        }
+        _ => None,
+    }
+}
+
+/// Polls the other voters and executes the resulting action.
+async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<BlockedReason> {
+    let local_id = core.identity.id();
+    let responses = greet_all(peers).await;
     let state = core.publisher.latest();
     let is_clone = state.settings.broker.clone_of.is_some();
     let may_initialize = state.settings.broker.formation == "initial" && !is_clone;
@@ -328,6 +356,9 @@ async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<Blocked
         FormationAction::Initialize(disks) => initialize(core, disks).await,
         FormationAction::Rejoin { successor } => core.lineage_store.mark_superseded(successor),
         FormationAction::Wait(reason) => return Some(BlockedReason { reason, is_lost: false }),
+        FormationAction::RecoveredTwice { other } => {
+            return Some(BlockedReason { reason: recovered_twice_message(other), is_lost: true });
+        }
         FormationAction::AllDisksEmpty => {
             let reason = if is_clone { NOTHING_TO_CLONE } else { ALL_DISKS_EMPTY };
             return Some(BlockedReason { reason: reason.to_owned(), is_lost: true });
@@ -507,9 +538,9 @@ mod tests {
         let action = action_for(1, &empty(9), [Some(with_data(2)), Some(recovered(5))]);
         assert_waits(&action, "node 3 has metadata that does not list node 1");
         let conflicting = Hello { directory: disk(2), ..recovered(6) };
-        assert_waits(
-            &action_for(3, &recovered(5), [None, Some(conflicting)]),
-            "recovered independently",
+        assert_eq!(
+            action_for(3, &recovered(5), [None, Some(conflicting)]),
+            FormationAction::RecoveredTwice { other: 2 },
         );
     }
 }

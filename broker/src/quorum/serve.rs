@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use wire::{ErrorCode, QuorumMessageRequest, QuorumMessageResponse, Str, Uuid};
 
 use super::codec::Codec;
-use super::formation::{HELLO_TIMEOUT, Hello, hello};
+use super::formation::{HELLO_TIMEOUT, Hello, hello, recovered_twice_message};
 use super::leadership::{Progress, is_replaceable, progress};
 use super::lineage::{Lineage, Relation};
 use super::messages::{AppendResponse, Candidacy, last_log_id};
@@ -252,11 +252,7 @@ async fn check_lineage(
             Err(error_response(STALE_LINEAGE, "the sender's metadata predates a quorum recovery"))
         }
         Relation::Conflicting => {
-            tracing::error!(
-                node = request.from,
-                "the quorum was recovered independently on two nodes; hint: choose one to keep, \
-                 and empty the data directory of the other"
-            );
+            tracing::error!("{}", recovered_twice_message(raft_id(BrokerId(request.from))));
             Err(error_response(
                 ErrorCode::InconsistentClusterId,
                 "the sender belongs to a different quorum recovery",

@@ -114,8 +114,8 @@ fn prepare(
     let disk = &*world.disk;
     let data_dir = settle_identity(world, broker, data_dir)?;
     let path = &data_dir.path;
-    let stamps = DiskStamps::open(world, path, data_dir.directory).map_err(io_error(path))?;
     let log_dir = LogDir::open(Arc::clone(&world.disk), path)?;
+    let stamps = DiskStamps::open(world, &log_dir, data_dir.directory).map_err(io_error(path))?;
     let journal_damage = journal::check_replay(&log_dir);
     let previous = previous_broker_epoch::read(disk, path, log_dir.was_clean());
     let incarnation = previous.incarnation.unwrap_or_else(|| {

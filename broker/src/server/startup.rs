@@ -45,6 +45,8 @@ use crate::{disk_stamps, previous_broker_epoch, replication, tier, watchdog};
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a start waits for the bucket to show whether the disk is a copy. A later answer still stops the broker.
 const BUCKET_CHECK_WAIT: Duration = Duration::from_secs(1);
+/// The same, for a disk that looks like a snapshot.
+const SNAPSHOT_CHECK_WAIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn start_broker(
     world: World,
@@ -345,10 +347,11 @@ async fn join_cluster(
     let load = async {
         logs.prepare(&state).await?;
         super::default_retention::check(node, &state, data_dir)?;
-        load_shards(&state, pending_shards).await.ok_or(StartError::Shard)
+        let loaded = load_shards(&state, pending_shards).await.ok_or(StartError::Shard);
+        wait.set("the bucket to show whether this disk is a copy");
+        loaded
     };
-    let check_bucket = node.world.clock.timeout(BUCKET_CHECK_WAIT, tiers.owner.check_disk(node));
-    tokio::join!(biased; load, check_bucket).0?;
+    tokio::join!(biased; load, check_bucket(node, tiers)).0?;
     if let Some(reason) = node.disk.refusal() {
         return Err(StartError::Copy(reason));
     }
@@ -382,6 +385,19 @@ async fn join_cluster(
     wait.set("the controller to unfence this node");
     wait_until_unfenced(broker_lifecycle).await;
     Ok(())
+}
+
+/// Compares the disk with its stamp in the bucket. An outage of the bucket does not prevent a start.
+async fn check_bucket(node: &Node, tiers: &TieredStorage) {
+    let may_be_copy = node.disk.may_be_copy();
+    let limit = if may_be_copy { SNAPSHOT_CHECK_WAIT } else { BUCKET_CHECK_WAIT };
+    let result = node.world.clock.timeout(limit, tiers.owner.check_disk(node)).await;
+    if may_be_copy && !matches!(result, Some(Ok(_))) && node.disk.refusal().is_none() {
+        tracing::warn!(
+            "starting although the bucket has not shown that this disk is current; hint: if the \
+             cluster was restored from snapshots, keep the producers stopped until the bucket is back"
+        );
+    }
 }
 
 /// Refuses a directory that was copied file by file from a running broker, if that has damaged a log

@@ -32,6 +32,14 @@ impl DiskHistory {
             && !self.stamps.iter().any(has_reached)
     }
 
+    /// Whether `stamp` shows that the node has had another disk since it last used this one.
+    pub fn is_replaced(&self, directory: wire::Uuid, stamp: &DiskStamp) -> bool {
+        let is_earlier = |last: &DiskStamp| {
+            last.directory == directory && last.broker_epoch < stamp.broker_epoch
+        };
+        stamp.directory != directory && self.stamps.last().is_some_and(is_earlier)
+    }
+
     /// Records a new stamp of the running process.
     pub fn advance(&mut self, stamp: DiskStamp) {
         if let Some(last) = self.stamps.pop_if(|last| last.process == stamp.process) {
@@ -46,14 +54,14 @@ impl DiskHistory {
 }
 
 /// The stamp that a disk has left in the bucket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredStamp {
     /// The cluster incarnation that wrote it.
     pub incarnation: ClusterIncarnation,
     /// The stamp.
     pub stamp: DiskStamp,
-    /// The process that had used the writer's disk before.
-    pub previous_process: Option<i64>,
+    /// The processes that had used the writer's disk before.
+    pub earlier_processes: Vec<i64>,
 }
 
 /// What the stamp in the bucket means for a running process.
@@ -61,8 +69,10 @@ pub struct StoredStamp {
 pub enum BucketVerdict {
     /// This process wrote it.
     Current,
-    /// It is missing, outdated, or from a copy of this disk that was started by mistake.
+    /// It is missing, from another incarnation, or from a copy of this disk that was started by mistake.
     Replace,
+    /// An earlier process of this disk wrote it. If this disk is a recent copy, that process may still run.
+    Succeed,
     /// This disk is an older copy.
     DiskIsBehind,
     /// This disk has just been recovered, but so was another copy of it before. It takes this many
@@ -90,12 +100,13 @@ pub fn judge_stored_stamp(
             }
         }
         Some(stored) if stored.stamp.process == process => BucketVerdict::Current,
-        // This process still runs, so its successor must have started from a copy.
-        Some(stored) if stored.previous_process == Some(process) => BucketVerdict::Replace,
+        // This process still runs, so its successors must have started from a copy.
+        Some(stored) if stored.earlier_processes.contains(&process) => BucketVerdict::Replace,
         Some(StoredStamp { stamp, .. }) if history.is_behind(stamp.directory, stamp) => {
             BucketVerdict::DiskIsBehind
         }
-        Some(_) | None => BucketVerdict::Replace,
+        Some(_) => BucketVerdict::Succeed,
+        None => BucketVerdict::Replace,
     }
 }
 
@@ -138,6 +149,18 @@ mod tests {
     }
 
     #[test]
+    fn disk_is_replaced_by_one_that_registered_later() {
+        const OTHER: Uuid = Uuid([2; 16]);
+        let of_other = |broker_epoch| DiskStamp { directory: OTHER, ..stamp(broker_epoch, 9, 1) };
+        let disk = history(&[stamp(4, 40, 2)]);
+        assert!(disk.is_replaced(DISK, &of_other(5)));
+        assert!(!disk.is_replaced(DISK, &of_other(3)));
+        assert!(!disk.is_replaced(DISK, &stamp(5, 50, 1)));
+        assert!(!disk.is_replaced(Uuid([3; 16]), &of_other(5)), "it is rejoining with a new ID");
+        assert!(!DiskHistory::default().is_replaced(DISK, &of_other(5)), "it is new");
+    }
+
+    #[test]
     fn accepted_disk_is_checked_again_from_its_next_process_on() {
         let mut disk = DiskHistory::UNKNOWN;
         disk.advance(stamp(7, 70, 1));
@@ -149,20 +172,25 @@ mod tests {
     fn stored_stamp_stops_only_a_copy() {
         let disk = history(&[stamp(1, 10, 5), stamp(4, 40, 2)]);
         let incarnation = ClusterIncarnation { number: 2, id: Uuid([3; 16]) };
-        let stored = |stamp, previous_process| StoredStamp { incarnation, stamp, previous_process };
+        let stored = |stamp, earlier: &[i64]| StoredStamp {
+            incarnation,
+            stamp,
+            earlier_processes: earlier.to_vec(),
+        };
         let mut other_id = incarnation.id;
         other_id.0[15] = 4;
         let of_incarnation = |number| StoredStamp {
             incarnation: ClusterIncarnation { number, id: other_id },
-            ..stored(stamp(1, 10, 6), None)
+            ..stored(stamp(1, 10, 6), &[])
         };
         for (stored, expected) in [
             (None, BucketVerdict::Replace),
-            (Some(stored(stamp(4, 40, 1), Some(10))), BucketVerdict::Current),
-            (Some(stored(stamp(1, 10, 4), None)), BucketVerdict::Replace),
-            (Some(stored(stamp(1, 10, 6), None)), BucketVerdict::DiskIsBehind),
-            (Some(stored(stamp(4, 41, 1), Some(10))), BucketVerdict::DiskIsBehind),
-            (Some(stored(stamp(5, 50, 1), Some(40))), BucketVerdict::Replace),
+            (Some(stored(stamp(4, 40, 1), &[10])), BucketVerdict::Current),
+            (Some(stored(stamp(1, 10, 4), &[])), BucketVerdict::Succeed),
+            (Some(stored(stamp(1, 10, 6), &[])), BucketVerdict::DiskIsBehind),
+            (Some(stored(stamp(4, 41, 1), &[10])), BucketVerdict::DiskIsBehind),
+            (Some(stored(stamp(5, 50, 1), &[10, 40])), BucketVerdict::Replace),
+            (Some(stored(stamp(6, 60, 1), &[10, 40, 50])), BucketVerdict::Replace),
             (Some(of_incarnation(1)), BucketVerdict::Replace),
             (Some(of_incarnation(3)), BucketVerdict::Replace),
         ] {

@@ -63,6 +63,15 @@ async fn run(
 ) -> Result<TendTierResponse, OperationError> {
     let done = TendTierResponse::default;
     Ok(match operation {
+        TierOperation::CleanOrphans(_) | TierOperation::CleanPurgedTopics
+            if ctx.state().image.only_reads_bucket() =>
+        {
+            let message = "this cluster only reads the bucket, and deletes nothing from it";
+            return Err(OperationError {
+                code: ErrorCode::PolicyViolation,
+                message: message.into(),
+            });
+        }
         TierOperation::Verify(partition, from) => {
             verify(ctx, partition.into(), from).await?.map_or_else(done, Into::into)
         }

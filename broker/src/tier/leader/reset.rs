@@ -110,6 +110,13 @@ async fn refresh_pointer(
         .await?;
     let manifest = match newest.filter(is_usable) {
         Some(newest) => {
+            if newest.start > log_state.start && log_state.start < log_state.end {
+                tracing::warn!(
+                    partition = %partition.borrow().name(), from = log_state.start, to = newest.start,
+                    "these records were deleted from the bucket before the recovery, and stay \
+                     deleted; hint: a clone of a snapshot has those that were on its disks"
+                );
+            }
             log_state.start = log_state.start.max(newest.start);
             // A manifest whose segments have all expired does not record their end offset.
             let old = known_pointer.unwrap_or(ManifestPointer { generation: 0, ..newest });

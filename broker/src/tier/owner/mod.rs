@@ -101,6 +101,8 @@ pub(crate) struct BucketOwner {
     fence_reason: Mutex<Option<String>>,
     /// Whether the bucket has shown that this broker's disk is not an older copy.
     is_disk_checked: AtomicBool,
+    /// Held by the task that waits for a sign of this disk's original.
+    waiting_for_original: tokio::sync::Mutex<()>,
     /// Whether this incarnation is known to have taken back what its predecessor had uploaded.
     has_taken_back: tokio::sync::Mutex<bool>,
 }
@@ -112,6 +114,7 @@ impl BucketOwner {
             snapshots: Snapshots::new(requests),
             fence_reason: Mutex::default(),
             is_disk_checked: AtomicBool::new(false),
+            waiting_for_original: tokio::sync::Mutex::default(),
             has_taken_back: tokio::sync::Mutex::default(),
         }
     }
@@ -162,7 +165,7 @@ impl BucketOwner {
     }
 
     /// Verifies that this cluster owns the bucket, and claims it if it has no owner or belongs to
-    /// an earlier incarnation.
+    /// an earlier incarnation. After a power loss, the first call takes most of a minute.
     ///
     /// # Errors
     /// Fails if the bucket has another owner or is unreachable, the cluster has no incarnation yet,
@@ -172,12 +175,19 @@ impl BucketOwner {
         let incarnation = incarnation.ok_or_else(|| {
             BucketError::Unavailable("the cluster has not claimed its bucket yet".to_owned())
         })?;
+        if let Some(reason) = node.disk.refusal() {
+            return Err(BucketError::Refused(reason));
+        }
         if !self.is_disk_checked.load(Ordering::Relaxed) {
             // Only a failure to read the owner object counts as an outage of the whole bucket.
             match self.requests.get(KEY.to_owned()).await {
                 Ok(_) | Err(BucketError::NotFound(_)) => self.check_disk(node).await?,
                 Err(error) => return Err(error),
             };
+        }
+        if node.disk.may_be_copy() {
+            self.claim_for(node, incarnation, Claim::Running).await?;
+            self.rule_out_original(node, incarnation).await?;
         }
         self.claim_for(node, incarnation, Claim::Running).await
     }

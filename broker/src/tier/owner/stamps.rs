@@ -7,7 +7,7 @@
 //!                       brokerEpoch=…    the stamp
 //!                       process=…
 //!                       count=…
-//!                       previous=…       the process that had used the disk before, if any
+//!                       earlier=…,…      the processes that had used the disk before
 //! ```
 
 use std::sync::atomic::Ordering;
@@ -28,6 +28,8 @@ use crate::node::Node;
 const PREFIX: &str = "disks/";
 /// How often every node checks the owner and its stamp, and writes a new one if the metadata has changed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Within this time, a running node replaces the stamp of a copy of its disk.
+const ORIGINAL_WAIT: Duration = CHECK_INTERVAL.saturating_add(Duration::from_secs(10));
 /// The interval while the bucket is unusable, so that its return is noticed quickly.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the stamp is written while the metadata does not change.
@@ -63,11 +65,11 @@ pub(in crate::tier) async fn watch_ownership(owner: &BucketOwner, node: &Node) {
 
 impl BucketOwner {
     /// Compares this node's disk with its stamp in the bucket, and stops the node if the disk is an
-    /// older copy. Returns whether this process wrote that stamp.
-    pub(crate) async fn check_disk(&self, node: &Node) -> Result<bool, BucketError> {
+    /// older copy.
+    pub(crate) async fn check_disk(&self, node: &Node) -> Result<BucketVerdict, BucketError> {
         let incarnation = node.state().image.incarnation();
         let Some(incarnation) = incarnation.filter(|_| self.requests.is_enabled()) else {
-            return Ok(false);
+            return Ok(BucketVerdict::Replace);
         };
         let directory = node.disk.directory();
         let stored = match self.requests.get(format!("{PREFIX}{directory}")).await {
@@ -76,45 +78,83 @@ impl BucketOwner {
         };
         let verdict = node.disk.judge(stored.as_ref(), incarnation);
         let error = match verdict {
-            BucketVerdict::Current | BucketVerdict::Replace => None,
-            BucketVerdict::DiskIsBehind => Some(CopyError::BehindBucket),
-            BucketVerdict::RecoveredBefore(count) => Some(CopyError::RecoveredBefore(count)),
+            BucketVerdict::Current | BucketVerdict::Replace | BucketVerdict::Succeed => {
+                self.is_disk_checked.store(true, Ordering::Relaxed);
+                return Ok(verdict);
+            }
+            // The stamp has changed while this process ran.
+            BucketVerdict::DiskIsBehind if self.is_disk_checked.load(Ordering::Relaxed) => {
+                CopyError::InUse(None)
+            }
+            BucketVerdict::DiskIsBehind => CopyError::BehindBucket,
+            BucketVerdict::RecoveredBefore(count) => CopyError::RecoveredBefore(count),
         };
-        self.is_disk_checked.store(error.is_none(), Ordering::Relaxed);
-        if let Some(error) = error {
-            return Err(BucketError::Refused(node.disk.refuse(error).await));
+        Err(BucketError::Refused(node.disk.refuse(error).await))
+    }
+
+    /// Completes when no original of this disk uses the bucket. A copy may be unable to reach its
+    /// original, and be newer than the stamp in the bucket. So it replaces that stamp and waits:
+    /// an original that runs puts its own back.
+    pub(super) async fn rule_out_original(
+        &self,
+        node: &Node,
+        incarnation: ClusterIncarnation,
+    ) -> Result<(), BucketError> {
+        let _only_task = self.waiting_for_original.lock().await;
+        if !node.disk.may_be_copy() {
+            return Ok(());
         }
-        Ok(verdict == BucketVerdict::Current)
+        if self.check_disk(node).await? != BucketVerdict::Replace {
+            let clock = &node.world.clock;
+            while !node.disk.has_joined() {
+                clock.sleep(POLL_INTERVAL).await;
+            }
+            self.write_stamp(node, incarnation).await?;
+            tracing::info!(
+                seconds = ORIGINAL_WAIT.as_secs(),
+                "uploads wait, in case this disk is a copy of one that is still in use"
+            );
+            clock.sleep(ORIGINAL_WAIT).await;
+            self.check_disk(node).await?;
+        }
+        node.disk.confirm_as_only_copy();
+        Ok(())
     }
 
     async fn renew(&self, node: &Node, written: &mut Option<Written>) -> Result<(), BucketError> {
         let owner = self.claim(node).await?;
-        let is_own = self.check_disk(node).await?;
+        let is_own = self.check_disk(node).await? == BucketVerdict::Current;
         let current = Written { version: node.state().version, at: node.world.clock.tick() };
         let is_recent =
             |it: Written| it.version == current.version && current.at < it.at + IDLE_WRITE_INTERVAL;
         if is_own && written.is_some_and(is_recent) {
             return Ok(());
         }
-        // A full disk keeps its last stamp. The probe of the disk reports other errors.
-        let Ok(Some(stamp)) = node.disk.advance().await else { return Ok(()) };
-        let stored = StoredStamp {
-            incarnation: owner.incarnation,
-            stamp,
-            previous_process: node.disk.previous_process(),
-        };
-        let key = format!("{PREFIX}{}", stamp.directory);
-        self.requests.put(key, encode(&stored), Condition::None).await?;
+        self.write_stamp(node, owner.incarnation).await?;
         *written = Some(current);
         Ok(())
+    }
+
+    async fn write_stamp(
+        &self,
+        node: &Node,
+        incarnation: ClusterIncarnation,
+    ) -> Result<(), BucketError> {
+        // A full disk keeps its last stamp. The probe of the disk reports other errors.
+        let Ok(Some(stamp)) = node.disk.advance().await else { return Ok(()) };
+        let earlier_processes = node.disk.earlier_processes().to_vec();
+        let stored = StoredStamp { incarnation, stamp, earlier_processes };
+        let key = format!("{PREFIX}{}", stamp.directory);
+        self.requests.put(key, encode(&stored), Condition::None).await
     }
 }
 
 fn encode(stored: &StoredStamp) -> Bytes {
     let DiskStamp { broker_epoch, process, count, .. } = stored.stamp;
-    let previous = stored.previous_process.map(|it| it.to_string()).unwrap_or_default();
+    let earlier: Vec<String> = stored.earlier_processes.iter().map(i64::to_string).collect();
+    let earlier = earlier.join(",");
     let ClusterIncarnation { number, id } = stored.incarnation;
-    format!("life={number}\nlifeId={id}\nbrokerEpoch={broker_epoch}\nprocess={process}\ncount={count}\nprevious={previous}\n").into()
+    format!("life={number}\nlifeId={id}\nbrokerEpoch={broker_epoch}\nprocess={process}\ncount={count}\nearlier={earlier}\n").into()
 }
 
 fn decode(directory: Uuid, bytes: &[u8]) -> Option<StoredStamp> {
@@ -132,7 +172,7 @@ fn decode(directory: Uuid, bytes: &[u8]) -> Option<StoredStamp> {
             process: number("process")?,
             count: number("count")?,
         },
-        previous_process: number("previous"),
+        earlier_processes: value("earlier")?.split(',').filter_map(|it| it.parse().ok()).collect(),
     })
 }
 
@@ -144,9 +184,9 @@ mod tests {
     fn stamp_round_trips() {
         let directory = Uuid([1; 16]);
         let stamp = DiskStamp { directory, broker_epoch: 7, process: -3, count: 12 };
-        for previous_process in [None, Some(5)] {
+        for earlier_processes in [vec![], vec![5, -6]] {
             let incarnation = ClusterIncarnation { number: 3, id: Uuid([2; 16]) };
-            let stored = StoredStamp { incarnation, stamp, previous_process };
+            let stored = StoredStamp { incarnation, stamp, earlier_processes };
             assert_eq!(decode(directory, &encode(&stored)), Some(stored));
         }
         assert_eq!(decode(directory, b"count=1\n"), None);

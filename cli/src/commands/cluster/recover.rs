@@ -19,9 +19,9 @@ use crate::session;
                   again automatically. Run it on one broker only: the one with the highest term \
                   or, if several have it, the highest metadata offset among those. Later changes to topics, settings and leaders are lost, as are \
                   records whose in-sync replicas were all on the lost disks.\n\nUse \
-                  --from-snapshot if the other disks are not lost, but restored from snapshots. Each \
-                  partition then continues from its longest log, or from the bucket if that has \
-                  more.\n\nWithout \
+                  --from-snapshot if the other disks are not lost, but restored from snapshots, and \
+                  choose the voter with the highest metadata offset. Each partition then continues \
+                  from its longest log, or from the bucket if that has later or other records.\n\nWithout \
                   --accept-data-loss, the command shows what it found and asks for confirmation. \
                   It exits with 1 if nothing was changed."
 )]
@@ -88,10 +88,13 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         );
     }
     if !args.accept_data_loss && !confirm(info)? {
-        return Err(Failure::new("nothing was changed").hint(
+        let hint = if args.from_snapshot {
+            "use --accept-data-loss on only one voter: the one with the highest metadata offset"
+        } else {
             "restore the lost disks if you can; otherwise use --accept-data-loss on the broker \
-             with the highest term, then the highest metadata offset",
-        ));
+             with the highest term, then the highest metadata offset"
+        };
+        return Err(Failure::new("nothing was changed").hint(hint));
     }
     let node = info.node;
     let kind =

@@ -275,6 +275,11 @@ impl Manifest {
 
     /// Whether a log with these epochs has the same records as the bucket in `start..end`.
     pub fn agrees_with(&self, epochs: &Epochs, start: Offset, end: Offset) -> bool {
+        self.first_difference(epochs, start, end).is_none()
+    }
+
+    /// Returns the first offset in `start..end` at which a log with these epochs has other records than the bucket.
+    pub fn first_difference(&self, epochs: &Epochs, start: Offset, end: Offset) -> Option<Offset> {
         // An epoch appears to start later in a replica of a log that starts in a compaction gap, or
         // that an older broker compacted. But a log that has followed the same leader up to the end
         // has the same earlier records as that leader (KIP-101).
@@ -285,14 +290,14 @@ impl Manifest {
         if last_epoch.is_some_and(|last_epoch| {
             epochs.epoch_of(end - 1) == Some(last_epoch) || starts_later(last_epoch)
         }) {
-            return true;
+            return None;
         }
         let remote_start = self.epochs.starts().first().map_or(end, |first| first.start);
         let from =
             epochs.starts().first().map_or(end, |first| first.start).max(remote_start).max(start);
         let starts = self.epochs.starts().iter().chain(epochs.starts()).map(|entry| entry.start);
-        let mut boundaries = starts.chain([from]).filter(|offset| (from..end).contains(offset));
-        boundaries.all(|offset| self.epochs.epoch_of(offset) == epochs.epoch_of(offset))
+        let boundaries = starts.chain([from]).filter(|offset| (from..end).contains(offset));
+        boundaries.filter(|offset| self.epochs.epoch_of(*offset) != epochs.epoch_of(*offset)).min()
     }
 
     /// Appends an uploaded segment. `epochs` are those of the source log, which may not cover

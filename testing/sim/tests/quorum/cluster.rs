@@ -21,7 +21,7 @@ use world::{Bucket, World};
 use super::tiers::bucket::{FaultyBucket, StoreFaults};
 
 pub(crate) const PORT: u16 = 9092;
-const DATA_DIR: &str = "/data";
+pub(crate) const DATA_DIR: &str = "/data";
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
