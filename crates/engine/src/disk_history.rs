@@ -67,9 +67,7 @@ pub struct StoredStamp {
 /// What the stamp in the bucket means for a running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BucketVerdict {
-    /// This process wrote it.
-    Current,
-    /// It is missing, from another incarnation, or from a copy of this disk that was started by mistake.
+    /// It is missing, from this process or another incarnation, or from a copy of this disk that was started by mistake.
     Replace,
     /// An earlier process of this disk wrote it. If this disk is a recent copy, that process may still run.
     Succeed,
@@ -99,7 +97,7 @@ pub fn judge_stored_stamp(
                 Some(_) | None => BucketVerdict::Replace,
             }
         }
-        Some(stored) if stored.stamp.process == process => BucketVerdict::Current,
+        Some(stored) if stored.stamp.process == process => BucketVerdict::Replace,
         // This process still runs, so its successors must have started from a copy.
         Some(stored) if stored.earlier_processes.contains(&process) => BucketVerdict::Replace,
         Some(StoredStamp { stamp, .. }) if history.is_behind(stamp.directory, stamp) => {
@@ -185,7 +183,7 @@ mod tests {
         };
         for (stored, expected) in [
             (None, BucketVerdict::Replace),
-            (Some(stored(stamp(4, 40, 1), &[10])), BucketVerdict::Current),
+            (Some(stored(stamp(4, 40, 1), &[10])), BucketVerdict::Replace),
             (Some(stored(stamp(1, 10, 4), &[])), BucketVerdict::Succeed),
             (Some(stored(stamp(1, 10, 6), &[])), BucketVerdict::DiskIsBehind),
             (Some(stored(stamp(4, 41, 1), &[10])), BucketVerdict::DiskIsBehind),

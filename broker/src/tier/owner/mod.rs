@@ -187,7 +187,7 @@ impl BucketOwner {
         }
         if node.disk.may_be_copy() {
             self.claim_for(node, incarnation, Claim::Running).await?;
-            self.rule_out_original(node, incarnation).await?;
+            self.rule_out_original(node).await?;
         }
         self.claim_for(node, incarnation, Claim::Running).await
     }

@@ -26,34 +26,25 @@ use crate::disk_stamps::CopyError;
 use crate::node::Node;
 
 const PREFIX: &str = "disks/";
-/// How often every node checks the owner and its stamp, and writes a new one if the metadata has changed.
+/// How often every node checks the owner and its stamp, and writes a new stamp.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// Within this time, a running node replaces the stamp of a copy of its disk.
+/// Within this time, a running node writes a stamp that no copy of its disk has reached.
 const ORIGINAL_WAIT: Duration = CHECK_INTERVAL.saturating_add(Duration::from_secs(10));
 /// The interval while the bucket is unusable, so that its return is noticed quickly.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often the stamp is written while the metadata does not change.
-const IDLE_WRITE_INTERVAL: Duration = Duration::from_secs(300);
-
-/// The metadata offset and time of the last stamp that was written.
-#[derive(Clone, Copy)]
-struct Written {
-    version: u64,
-    at: Duration,
-}
 
 /// Checks the bucket's owner and this disk's stamp, also while the node is idle. One node may be
 /// unable to reach the bucket while the others can. Never returns.
 pub(in crate::tier) async fn watch_ownership(owner: &BucketOwner, node: &Node) {
     let clock = &node.world.clock;
-    let (mut written, mut last_check) = (None, None);
+    let mut last_check = None;
     loop {
         let is_due = last_check.is_none_or(|(at, has_passed)| {
             let is_usable = has_passed && owner.bucket_state() == BucketState::Trusted;
             clock.tick() >= at + if is_usable { CHECK_INTERVAL } else { RETRY_INTERVAL }
         });
         if is_due && node.disk.has_joined() && node.state().image.incarnation().is_some() {
-            let result = owner.renew(node, &mut written).await;
+            let result = owner.renew(node).await;
             if let Err(error) = &result {
                 tracing::debug!(%error, "cannot confirm ownership of the bucket");
             }
@@ -78,7 +69,7 @@ impl BucketOwner {
         };
         let verdict = node.disk.judge(stored.as_ref(), incarnation);
         let error = match verdict {
-            BucketVerdict::Current | BucketVerdict::Replace | BucketVerdict::Succeed => {
+            BucketVerdict::Replace | BucketVerdict::Succeed => {
                 self.is_disk_checked.store(true, Ordering::Relaxed);
                 return Ok(verdict);
             }
@@ -93,53 +84,27 @@ impl BucketOwner {
     }
 
     /// Completes when no original of this disk uses the bucket. A copy may be unable to reach its
-    /// original, and be newer than the stamp in the bucket. So it replaces that stamp and waits:
-    /// an original that runs puts its own back.
-    pub(super) async fn rule_out_original(
-        &self,
-        node: &Node,
-        incarnation: ClusterIncarnation,
-    ) -> Result<(), BucketError> {
+    /// original, and be newer than the stamp in the bucket. So it waits for the next stamp.
+    pub(super) async fn rule_out_original(&self, node: &Node) -> Result<(), BucketError> {
         let _only_task = self.waiting_for_original.lock().await;
         if !node.disk.may_be_copy() {
             return Ok(());
         }
-        if self.check_disk(node).await? != BucketVerdict::Replace {
-            let clock = &node.world.clock;
-            while !node.disk.has_joined() {
-                clock.sleep(POLL_INTERVAL).await;
-            }
-            self.write_stamp(node, incarnation).await?;
+        if self.check_disk(node).await? == BucketVerdict::Succeed {
             tracing::info!(
                 seconds = ORIGINAL_WAIT.as_secs(),
                 "uploads wait, in case this disk is a copy of one that is still in use"
             );
-            clock.sleep(ORIGINAL_WAIT).await;
+            node.world.clock.sleep(ORIGINAL_WAIT).await;
             self.check_disk(node).await?;
         }
         node.disk.confirm_as_only_copy();
         Ok(())
     }
 
-    async fn renew(&self, node: &Node, written: &mut Option<Written>) -> Result<(), BucketError> {
-        let owner = self.claim(node).await?;
-        let is_own = self.check_disk(node).await? == BucketVerdict::Current;
-        let current = Written { version: node.state().version, at: node.world.clock.tick() };
-        let is_recent =
-            |it: Written| it.version == current.version && current.at < it.at + IDLE_WRITE_INTERVAL;
-        if is_own && written.is_some_and(is_recent) {
-            return Ok(());
-        }
-        self.write_stamp(node, owner.incarnation).await?;
-        *written = Some(current);
-        Ok(())
-    }
-
-    async fn write_stamp(
-        &self,
-        node: &Node,
-        incarnation: ClusterIncarnation,
-    ) -> Result<(), BucketError> {
+    async fn renew(&self, node: &Node) -> Result<(), BucketError> {
+        let incarnation = self.claim(node).await?.incarnation;
+        self.check_disk(node).await?;
         // A full disk keeps its last stamp. The probe of the disk reports other errors.
         let Ok(Some(stamp)) = node.disk.advance().await else { return Ok(()) };
         let earlier_processes = node.disk.earlier_processes().to_vec();

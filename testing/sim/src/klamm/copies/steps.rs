@@ -207,9 +207,12 @@ impl Run {
             self.sleep_up_to("between-starts", 2000).await;
         }
         // Nodes that started before the recovered one may have formed the old quorum, and stopped.
-        self.simulation.sleep(START_TIME).await;
-        let has_exited = |id: &usize| matches!(site.state(*id), Some(NodeState::Exited(_)));
-        site.ids().filter(has_exited).for_each(|id| site.start(id));
+        // One that restarts without its metadata may fetch it from the other once more.
+        for _ in 0..2 {
+            self.simulation.sleep(START_TIME).await;
+            let has_exited = |id: &usize| matches!(site.state(*id), Some(NodeState::Exited(_)));
+            site.ids().filter(has_exited).for_each(|id| site.start(id));
+        }
     }
 
     /// Restores a backup onto new hosts. `voters` chooses the hosts in their voter list.

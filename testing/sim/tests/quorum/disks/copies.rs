@@ -171,7 +171,6 @@ fn copy_that_is_newer_than_the_stamps_writes_nothing_until_its_original_shows() 
         produce(cluster, 0..100).await;
         sleep(cluster, 40).await;
         let (snapshots, earlier) = (cluster.snapshots(), stamps(cluster).await);
-        cluster.create("later").await;
         sleep(cluster, 40).await;
         let later = stamps(cluster).await;
         cluster.restore(&snapshots);
@@ -185,6 +184,7 @@ fn copy_that_is_newer_than_the_stamps_writes_nothing_until_its_original_shows() 
             produce(cluster, records).await;
             sleep(cluster, 20).await;
         }
+        assert_eq!(stamps(cluster).await, earlier, "a restarting original would stop");
         put_all(cluster, &later).await;
         sleep(cluster, 30).await;
         assert!(NODES.into_iter().all(|id| !cluster.is_serving(id)));
