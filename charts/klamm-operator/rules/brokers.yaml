@@ -134,6 +134,15 @@ groups:
           description: The broker uses the other nodes' time. Its TLS connections and bucket requests may fail.
           runbook_url: docs/runbooks/broker-degraded.md
 
+      - alert: KlammClocksDisagree
+        expr: max by (namespace, klamm_io_cluster) (klamm_clock_unconfirmed) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: No majority of the nodes of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} agrees on the time
+          description: Retention by age and compaction are paused, so the disks fill.
+          runbook_url: docs/runbooks/broker-degraded.md
+
       # Each time it is back before anybody misses it. Who is restarted in order gets a new pod, and a new series.
       - alert: KlammBrokerRestarts
         expr: |

@@ -50,6 +50,7 @@ tests:
       - {series: 'klamm_peer_up{klamm_io_cluster="one link",peer="2"}', values: '1x450 0x29'}
       - {series: 'klamm_peer_up{klamm_io_cluster="no controller",instance="a",peer="3"}', values: '0x480'}
       - {series: 'klamm_clock_offset_seconds{klamm_io_cluster="clock behind"}', values: '-90x480'}
+      - {series: 'klamm_clock_unconfirmed{klamm_io_cluster="two clocks"}', values: '1x480'}
       - {series: 'klamm_offline_logs{klamm_io_cluster="logs offline"}', values: '2x480'}
       - {series: 'klamm_corrupt_reads_total{klamm_io_cluster="damaged"}', values: '0x450 1x29'}
       - {series: 'klamm_bucket_damaged_objects_total{klamm_io_cluster="damaged in the bucket"}', values: '0x450 1x29'}
@@ -162,6 +163,7 @@ tests:
           - {value: 1, labels: '{alertname="KlammBrokerDegraded",klamm_io_cluster="degraded"}'}
           - {value: 1, labels: '{alertname="KlammPeerUnreachable",klamm_io_cluster="one link"}'}
           - {value: 1, labels: '{alertname="KlammClockWrong",klamm_io_cluster="clock behind"}'}
+          - {value: 1, labels: '{alertname="KlammClocksDisagree",klamm_io_cluster="two clocks"}'}
           - {value: 1, labels: '{alertname="KlammLogsOffline",klamm_io_cluster="logs offline"}'}
           - {value: 1, labels: '{alertname="KlammRecordsDamaged",klamm_io_cluster="damaged"}'}
           - {value: 1, labels: '{alertname="KlammRecordsDamaged",klamm_io_cluster="damaged in the bucket"}'}

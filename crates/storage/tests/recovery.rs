@@ -374,7 +374,9 @@ fn idle_producers_expire_across_a_restart() {
         fixture.log.write(append_time).unwrap();
     }
     assert_eq!(fixture.log.producers().len(), 4);
-    let (fixture, _) = fixture.close();
+    let (mut fixture, _) = fixture.close();
+    assert_eq!(fixture.log.producers().len(), 4, "the clock may be wrong at startup");
+    fixture.log.producer_state_mut().expire(24 * HOUR_MS, now());
     let producer_ids: Vec<i64> = fixture.log.producers().iter().map(|(id, _)| id).collect();
     assert_eq!(producer_ids, [3]);
 }

@@ -493,7 +493,7 @@ mod tests {
         // This has rule tests only, because no known input makes a task panic.
         alerts.retain(|alert| alert != "KlammTaskRestarts");
         // These have rule tests only, because the brokers of this module share a network and a clock.
-        alerts.retain(|alert| alert != "KlammPeerUnreachable" && alert != "KlammClockWrong");
+        alerts.retain(|alert| alert != "KlammPeerUnreachable" && !alert.starts_with("KlammClock"));
         // These have rule tests only, because the clusters of this module have no racks and are not secured.
         assert_eq!(
             alerts,

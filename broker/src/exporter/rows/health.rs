@@ -47,4 +47,10 @@ metrics! {
             out.value(seconds(offset_ms));
         }
     };
+
+    /// 1 while this node deletes nothing for its age, because no majority of the nodes has agreed
+    /// on the time since it started.
+    Gauge clock_unconfirmed() = |scrape, out| {
+        out.value(u64::from(!scrape.exporter.node.may_expire()));
+    };
 }

@@ -40,6 +40,7 @@ impl MetricsPage {
     /// Adds the facts that only the metrics provide to `broker`.
     pub fn apply_to(&self, broker: &mut BrokerFacts) {
         broker.clock_ahead_ms = self.clock_ahead_ms;
+        broker.is_clock_unconfirmed = self.gauge("klamm_clock_unconfirmed").map(|it| it > 0);
         broker.old_clients = self.text.lines().filter_map(old_client).collect();
         let partition =
             |labels| Some(format!("{}-{}", label(labels, "topic")?, label(labels, "partition")?));

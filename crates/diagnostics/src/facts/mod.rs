@@ -154,6 +154,8 @@ pub struct BrokerFacts {
     pub image: Option<String>,
     /// How far the broker's clock is ahead of the local clock, accurate to a second.
     pub clock_ahead_ms: Option<i64>,
+    /// Whether retention waits for a majority of the nodes to agree on the time.
+    pub is_clock_unconfirmed: Option<bool>,
     /// Clients that use protocol versions older than Kafka 2.1: the client id and the request, such
     /// as `Fetch v4`.
     pub old_clients: Vec<(String, String)>,

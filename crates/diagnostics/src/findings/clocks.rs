@@ -24,7 +24,17 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         let remedy = "synchronize its clock with NTP (chrony or systemd-timesyncd)";
         Finding::new(Urgency::Soon, "clock-off", problem, remedy)
     };
-    skewed.map(finding).collect()
+    skewed.map(finding).chain(find_unconfirmed(facts)).collect()
+}
+
+fn find_unconfirmed(facts: &Facts) -> Option<Finding> {
+    let (id, _) = facts.brokers.iter().find(|(_, it)| it.is_clock_unconfirmed == Some(true))?;
+    let problem = format!(
+        "nothing expires by age on broker {id}, because no majority of the nodes agrees on the time"
+    );
+    let remedy = "start or unregister the nodes that are down, and synchronize all clocks with \
+                  NTP, including those of dedicated controllers";
+    Some(Finding::new(Urgency::Soon, "clock-unconfirmed", problem, remedy))
 }
 
 /// Returns the median clock offset. With fewer than three brokers, the local clock is the
@@ -48,6 +58,15 @@ mod tests {
             broker.clock_ahead_ms = ahead_ms;
         }
         find(&facts).into_iter().map(|it| it.problem).collect()
+    }
+
+    #[test]
+    fn paused_retention_is_reported_although_the_brokers_agree() {
+        let mut facts = healthy();
+        facts.brokers.values_mut().for_each(|it| it.is_clock_unconfirmed = Some(true));
+        let problems: Vec<String> = find(&facts).into_iter().map(|it| it.problem).collect();
+        assert_eq!(problems.len(), 1);
+        assert!(problems[0].starts_with("nothing expires by age on broker 1"), "{problems:?}");
     }
 
     #[test]

@@ -183,10 +183,8 @@ impl PartitionLog {
     pub(crate) fn new(
         shared: Arc<SharedResources>,
         producer_share: ProducerShare,
-        mut loaded: LoadedLog,
+        loaded: LoadedLog,
     ) -> Self {
-        // Expire producers first, so that expired ones do not displace live ones from the budget.
-        loaded.producers.expire(loaded.config.producer_id_expiration_ms, loaded.now_ms);
         let dir = PartitionDir::new(shared, loaded.dir, loaded.partition, loaded.topic_id);
         Self {
             config: loaded.config,

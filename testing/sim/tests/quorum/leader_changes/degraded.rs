@@ -313,8 +313,10 @@ fn nothing_expires_until_the_nodes_have_agreed_on_the_time() {
         }
         cluster.simulation.sleep(20 * SECOND).await;
         assert_eq!(offsets(&admin, OffsetSpec::Earliest).await, [0; 3]);
+        assert_eq!(metric(cluster, other, "klamm_clock_unconfirmed").await, Some(1.0));
         cluster.simulation.jump_clock(cluster.host(other), 86_400_000);
         cluster.simulation.sleep(5 * SECOND).await;
+        assert_eq!(metric(cluster, other, "klamm_clock_unconfirmed").await, Some(0.0));
         assert_eq!(offsets(&admin, OffsetSpec::Earliest).await, [1; 3]);
     });
 }
