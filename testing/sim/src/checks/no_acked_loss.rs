@@ -1,4 +1,4 @@
-//! Every acknowledged record is in the final log, at its acknowledged offset.
+//! Every acknowledged record is in the final log, at its acknowledged offset. No run lasts long enough for retention.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) fn check(history: &History) -> CheckResult {
         .into_iter()
         .map(|(partition, log)| {
             let records: BTreeMap<_, _> = log.records.iter().copied().collect();
-            (partition, (log.start, records))
+            (partition, records)
         })
         .collect();
     for (_, event) in history.events() {
@@ -23,11 +23,7 @@ pub(super) fn check(history: &History) -> CheckResult {
         if lossy.contains(partition.topic.as_str()) {
             continue;
         }
-        let Some((start, records)) = logs.get(partition) else { continue };
-        // Records deleted by retention are not lost.
-        if offset < start {
-            continue;
-        }
+        let Some(records) = logs.get(partition) else { continue };
         let actual = records.get(offset);
         result.expect(actual == Some(record), || {
             let actual = actual.map_or("nothing".to_owned(), ToString::to_string);
@@ -53,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn records_deleted_by_retention_are_not_lost() {
-        assert_detects(check, "acked:1@0 acked:2@1 final:1=2", "acked:2@1 final:1=");
+    fn record_below_the_log_start_is_lost() {
+        assert_detects(check, "acked:2@1 final:1=2", "acked:1@0 acked:2@1 final:1=2");
     }
 }
