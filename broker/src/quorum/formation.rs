@@ -322,8 +322,8 @@ async fn greet_all(peers: &BTreeMap<u64, Peer>) -> BTreeMap<u64, Option<Hello>> 
     responses.await.into_iter().collect()
 }
 
-/// Looks for a node that was recovered too. Each leads a quorum of its own, so no Raft message
-/// would reveal it.
+/// Looks for a node that was recovered too, or later. Each leads a quorum of its own, so no Raft
+/// message would reveal it.
 async fn find_other_recovery(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<BlockedReason> {
     if core.lineage_store.current().recoveries == 0 || !is_only_voter(core) {
         return None;
@@ -332,6 +332,10 @@ async fn find_other_recovery(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option
     match decide_action(core.identity.id(), &hello(core), &responses, false) {
         FormationAction::RecoveredTwice { other } => {
             Some(BlockedReason { reason: recovered_twice_message(other), is_lost: true })
+        }
+        FormationAction::Rejoin { successor } => {
+            core.lineage_store.mark_superseded(successor);
+            None
         }
         _ => None,
     }

@@ -275,7 +275,7 @@ impl Cluster {
         self.accept_snapshots();
         NODES.into_iter().for_each(|id| self.start(id));
         for id in [2, 3] {
-            let has_exited = |it: &Self| it.start_failure(id).is_some();
+            let has_exited = |it: &Self| it.start_failure(id).or(it.failure(id)).is_some();
             self.wait_until(Duration::from_secs(10), "the other voter restarts", has_exited).await;
             self.start(id);
         }

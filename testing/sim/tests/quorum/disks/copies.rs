@@ -229,26 +229,30 @@ fn recovery_sets_aside_the_records_that_were_written_during_a_bucket_outage() {
     });
 }
 
+/// Depending on the seed, a node elects itself before or after it hears of the last recovery.
 #[test]
 fn nodes_that_were_all_recovered_say_so_until_one_is_recovered_again() {
-    run_with(8, &[("klamm.http.listener", ":9644")], async |cluster| {
-        cluster.wait_until_ready().await;
-        for id in NODES {
-            cluster.kill(id);
-            let world = cluster.simulation.world(cluster.host(id));
-            let recovery = Recovery::open(&world, Path::new(DATA_DIR)).expect("it has metadata");
-            recovery.execute(RecoveryKind::Snapshots).expect("it is recovered");
-        }
-        for id in NODES {
-            cluster.start(id);
-            sleep(cluster, 5).await;
-        }
-        for id in NODES {
-            let page = readiness(cluster, id).await;
-            assert!(page.contains("recovered independently"), "{page}");
-        }
-        cluster.recover_from_snapshots().await;
-    });
+    for seed in 0..10 {
+        run_with(seed, &[("klamm.http.listener", ":9644")], async |cluster| {
+            cluster.wait_until_ready().await;
+            for id in NODES {
+                cluster.kill(id);
+                let world = cluster.simulation.world(cluster.host(id));
+                let recovery =
+                    Recovery::open(&world, Path::new(DATA_DIR)).expect("it has metadata");
+                recovery.execute(RecoveryKind::Snapshots).expect("it is recovered");
+            }
+            for id in NODES {
+                cluster.start(id);
+                sleep(cluster, 5).await;
+            }
+            for id in NODES {
+                let page = readiness(cluster, id).await;
+                assert!(page.contains("recovered independently"), "{page}");
+            }
+            cluster.recover_from_snapshots().await;
+        });
+    }
 }
 
 /// The bucket's stamps are up to half a minute old, and a backup of 0.3.0 has none.
