@@ -44,9 +44,16 @@ fn state(active: &ActiveController) -> Option<MutexGuard<'_, State>> {
     let mut state = lock(&active.health.state);
     if state.term.replace(term) != Some(term) {
         state.tracker.take_over(&active.node.state().image, active.node.world.clock.tick());
-        state.demoted = state.tracker.degraded();
+        // The previous controller may have marked a node, and not yet moved its leaderships.
+        let marked = state.tracker.degraded();
+        state.demoted = if is_committed(active, &marked) { marked } else { Vec::new() };
     }
     Some(state)
+}
+
+/// Whether exactly these nodes are marked as degraded, and lead nothing that can be moved.
+fn is_committed(active: &ActiveController, degraded: &[DegradedBroker]) -> bool {
+    active.node.state().controller().brokers().set_degraded(degraded).records.is_empty()
 }
 
 /// Records the report of a registered node.
@@ -113,11 +120,7 @@ pub(super) async fn run_demotions(active: &Arc<ActiveController>) {
 }
 
 async fn commit(active: &ActiveController, degraded: &[DegradedBroker]) -> Result<(), CommitError> {
-    let is_done = || {
-        let metadata = active.node.state();
-        metadata.controller().brokers().set_degraded(degraded).records.is_empty()
-    };
-    if is_done() {
+    if is_committed(active, degraded) {
         return Ok(());
     }
     let wanted = degraded.to_vec();

@@ -148,6 +148,29 @@ fn controller_steps_down_if_it_cannot_write_or_be_reached() {
     }
 }
 
+/// A new leader epoch makes consumers look up the leaders, and franz-go repeats that only after five seconds.
+#[test]
+fn blocked_controller_loses_its_leaderships_before_any_other_epoch_changes() {
+    for seed in 5220..5232 {
+        run_with(seed, &SETTINGS, async |cluster| {
+            let (_, controller, other) = start(cluster).await;
+            let request = MetadataRequest { topics: None, ..Default::default() };
+            let connection = cluster.connect(other).await.expect("the broker is listening");
+            cluster.simulation.set_hang(cluster.host(controller), BLOCKED_SHARD);
+            for _ in 0..2000 {
+                let response = connection.send(&request, TIMEOUT).await.expect("it responds");
+                let partitions = &response.topics[0].partitions;
+                if partitions.iter().any(|it| it.leader_epoch > 0) {
+                    assert!(partitions.iter().all(|it| it.leader_id != controller), "seed {seed}");
+                    return;
+                }
+                cluster.simulation.sleep(Duration::from_millis(5)).await;
+            }
+            panic!("seed {seed}: no partition has changed");
+        });
+    }
+}
+
 #[test]
 fn dedicated_controller_steps_down_if_no_broker_can_reach_it() {
     run_with(5212, &DEDICATED, async |cluster| {
