@@ -57,6 +57,7 @@ impl ControllerRequest for BrokerRegistrationRequest {
             rack: self.rack.as_deref().map(Into::into),
             features: features.collect(),
             previous_epoch: self.previous_broker_epoch,
+            is_older_copy: self.unknown.has(Tag::OlderCopy),
             predecessor: Predecessor::Gone,
             is_controller_only,
         };

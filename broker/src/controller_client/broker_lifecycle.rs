@@ -185,6 +185,8 @@ pub(crate) struct RegistrationInfo {
     /// The broker epoch under which its logs were known to be complete, or -1 if they may have lost
     /// records.
     pub(crate) previous_epoch: i64,
+    /// Whether it rejoins from an older copy of its disk.
+    pub(crate) is_older_copy: bool,
 }
 
 /// Registers the broker, retrying until it succeeds. Returns the broker epoch.
@@ -290,6 +292,11 @@ fn registration_request(
         rack: info.rack.as_deref().map(Str::from),
         log_dirs: vec![info.directory],
         previous_broker_epoch: info.previous_epoch,
+        unknown: if info.is_older_copy {
+            TaggedFields::flag(Tag::OlderCopy)
+        } else {
+            TaggedFields::EMPTY
+        },
         ..Default::default()
     }
 }
@@ -358,7 +365,7 @@ async fn register_again(
 ) -> io::Result<()> {
     let world = &lifecycle.node.world;
     // The logs are open, so they are complete as of this process's last epoch.
-    info.previous_epoch = lifecycle.epoch();
+    (info.previous_epoch, info.is_older_copy) = (lifecycle.epoch(), false);
     let (previous_epoch, incarnation) = (info.previous_epoch, lifecycle.incarnation);
     let (disk, dir) = (Arc::clone(&world.disk), data_dir.to_owned());
     let write =

@@ -215,6 +215,7 @@ async fn run(
         listeners: advertised(world, &broker, &listeners),
         rack: broker.broker_rack.clone(),
         previous_epoch,
+        is_older_copy: disk_stamps::is_rejoining(&*world.disk, &data_dir.path),
     };
     start_listeners(listeners, &builder, &server);
     tokio::select! {

@@ -200,6 +200,7 @@ fn registration(node: &Node, incarnation: i64) -> Registration {
         rack: None,
         features: SupportedFeature::for_this_build(),
         previous_epoch: node.disk.previous_broker_epoch,
+        is_older_copy: false,
         predecessor: Predecessor::Gone,
         is_controller_only: false,
     }

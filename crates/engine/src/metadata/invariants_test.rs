@@ -275,6 +275,7 @@ pub(super) fn registration(id: i32, incarnation: u8) -> Registration {
         rack: None,
         features: SupportedFeature::for_this_build(),
         previous_epoch: -1,
+        is_older_copy: false,
         predecessor: Predecessor::Gone,
         is_controller_only: false,
     }

@@ -459,6 +459,7 @@ impl Cluster {
             } else {
                 node.disk.previous_broker_epoch
             },
+            is_older_copy: false,
             predecessor: Predecessor::Gone,
             is_controller_only: false,
         };

@@ -46,6 +46,8 @@ pub struct Registration {
     /// The broker epoch under which the broker's logs were last known to be complete (KIP-966). It
     /// is -1 if they may have lost records, because the machine crashed or their state is unknown.
     pub previous_epoch: i64,
+    /// Whether an older copy of the broker's disk, such as a snapshot, has taken the disk's place.
+    pub is_older_copy: bool,
     /// What the controller knows about the process that registered before.
     pub predecessor: Predecessor,
     /// Whether the node is a dedicated controller.
@@ -257,7 +259,12 @@ impl<'a> ClusterControl<'a> {
                 } else if self.image.supports_unclean_recovery() && !is_verified_by_disk {
                     let is_fsync =
                         partition.isr == [id] && self.topic_settings.is_fsync(topic, partition);
-                    change.restart_unverified(id, has_same_disk, is_fsync)
+                    let change = change.restart_unverified(id, has_same_disk, is_fsync);
+                    if registration.is_older_copy {
+                        change.recover_from_best_log(id)
+                    } else {
+                        change
+                    }
                 } else {
                     change.mark_log_incomplete(id, !has_same_disk)
                 }

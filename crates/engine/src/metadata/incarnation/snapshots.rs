@@ -68,6 +68,10 @@ impl IncarnationControl<'_> {
                         candidates.retain(|other| *other != id);
                         candidates.push(id);
                     }
+                    if candidates.is_empty() {
+                        // The partition was waiting for an administrator, who has now decided.
+                        candidates.clone_from(&next.replicas);
+                    }
                     candidates.sort_by_key(|id| (is_last(*id), current.leader == Some(*id)));
                     next.last_known_elr = candidates;
                 }
@@ -237,6 +241,7 @@ mod tests {
             ("2/1,2,3/1,2,3", &[1, 3, 2][..], &[3, 2, 1][..]),
             ("1/1,2,3/1,2", &[1, 2], &[2, 1]),
             ("3/3/3", &[3], &[3]),
+            ("-/2,1,3/", &[1, 2, 3], &[2, 3, 1]),
         ] {
             for is_clone in [false, true] {
                 let mut cluster = Cluster::with_brokers(3);

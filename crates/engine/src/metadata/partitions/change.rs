@@ -125,6 +125,20 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
+    /// Leaves the partition to an automatic unclean recovery if `id` had the last complete log. An
+    /// administrator has replaced its disk with a snapshot, so nobody will look for that log.
+    pub(in crate::metadata) fn recover_from_best_log(mut self, id: BrokerId) -> Self {
+        if self.current.relies_on(id) && self.next.isr.is_empty() && self.next.elr.is_empty() {
+            // The election waits for the last candidate.
+            let rank = |other: &BrokerId| {
+                (*other != id, self.current.last_known_elr.iter().position(|it| it == other))
+            };
+            self.next.last_known_elr.clone_from(&self.next.replicas);
+            self.next.last_known_elr.sort_by_key(rank);
+        }
+        self
+    }
+
     /// Elects `leader`, which has the best available log. `truncated_at` is its end offset, if it
     /// may lack committed records.
     pub(in crate::metadata) fn elect_recovered(

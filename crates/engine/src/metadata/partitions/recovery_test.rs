@@ -123,6 +123,39 @@ fn election_uses_replica_order_if_a_broker_cannot_report_its_log() {
 }
 
 #[test]
+fn last_isr_member_with_another_disk_needs_an_administrator_unless_that_is_a_snapshot() {
+    for durability in ["replicated", "fsync"] {
+        for (is_older_copy, leader) in [(false, None), (true, Some(BrokerId(2)))] {
+            let mut cluster = after_power_loss(durability, &[1, 2]);
+            let directory = wire::Uuid([9; 16]);
+            let replaced = Registration { directory, is_older_copy, ..registration(3, 2) };
+            cluster.run(|c| c.brokers().register_broker(replaced)).unwrap();
+            cluster.heartbeat(3);
+            let logs = [(1, 150), (2, 200), (3, 100)].map(|(id, end)| (id, log(&[(0, 0)], end)));
+            recover(&mut cluster, &logs, true);
+            assert_eq!(state(&cluster).leader, leader);
+            assert_eq!(state(&cluster).truncated_since(None), leader.map(|_| 200));
+        }
+    }
+}
+
+#[test]
+fn snapshot_of_the_only_isr_member_does_not_lead_without_another_log() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.set_partition("3/1,2,3/3");
+    let directory = wire::Uuid([9; 16]);
+    let copy = Registration { directory, is_older_copy: true, ..registration(3, 2) };
+    cluster.run(|c| c.brokers().register_broker(copy)).unwrap();
+    cluster.heartbeat(3);
+    let logs = [(3, 100), (1, 200), (2, 150)].map(|(id, end)| (id, log(&[(0, 0)], end)));
+    recover(&mut cluster, &logs[..1], false);
+    assert_eq!(state(&cluster).leader, None);
+    recover(&mut cluster, &logs, false);
+    assert_eq!(state(&cluster).leader, Some(BrokerId(1)));
+    assert_eq!(state(&cluster).truncated_since(None), Some(200));
+}
+
+#[test]
 fn after_a_power_loss_the_longest_log_leads() {
     let mut cluster = after_power_loss("replicated", &[1, 2, 3]);
     let logs = [(1, log(&[(0, 0)], 200)), (2, log(&[(0, 0)], 150)), (3, log(&[(0, 0)], 100))];

@@ -97,6 +97,33 @@ fn one_voter_from_a_snapshot_rejoins_as_a_new_disk() {
     }
 }
 
+/// The node with the older snapshot registers last, so it is the last member of the ISR.
+#[test]
+fn cluster_with_one_older_snapshot_starts_with_the_best_logs() {
+    for (seed, older) in [(1, 1), (2, 2), (3, 3)] {
+        run_with(seed, &SETTINGS, async |cluster| {
+            cluster.wait_until_ready().await;
+            create(cluster, 3, &[]).await;
+            produce(cluster, 0..50).await;
+            sleep(cluster, BUCKET_CLAIM_SECONDS).await;
+            let disk = cluster.simulation.disk(cluster.host(older));
+            let older_snapshot = disk.snapshot();
+            produce(cluster, 50..100).await;
+            sleep(cluster, 5).await;
+            cluster.restore(&cluster.snapshots());
+            disk.restore(&older_snapshot);
+            NODES.into_iter().for_each(|id| cluster.start(id));
+            let has_exited = |it: &Cluster| it.start_failure(older).is_some();
+            cluster.wait_until(Duration::from_secs(10), "it restarts", has_exited).await;
+            sleep(cluster, 1).await;
+            cluster.start(older);
+            cluster.wait_until_ready().await;
+            sleep(cluster, 10).await;
+            assert_records(cluster, 0, 100).await;
+        });
+    }
+}
+
 #[test]
 fn second_restore_of_the_same_snapshots_stops_until_the_command_is_repeated() {
     run_with(4, &SETTINGS, async |cluster| {
