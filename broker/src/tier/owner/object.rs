@@ -20,6 +20,9 @@ const PREVIOUS_MAX: usize = 8;
 /// and they would delete its objects as orphans.
 pub(super) const CONTINUE_HINT: &str = "stop one of the two instances; to continue from the bucket's data, start brokers with \
                              empty disks and klamm.tier.restore=true; a new cluster needs another prefix";
+const RECOVER_HINT: &str = "; to continue from these snapshots instead, stop all nodes and run \
+                            `klamm cluster recover --from-snapshot`";
+const EARLY_SNAPSHOT_HINT: &str = ", and so do snapshots from before the first use of the bucket";
 
 /// The cluster incarnation that may write to and delete from the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,12 +112,17 @@ impl Owner {
             Some(stored) if stored.incarnation.number < self.incarnation.number => {
                 Ownership::PreviousIncarnation
             }
-            Some(stored) => Ownership::Foreign(format!(
-                "this cluster was recovered, restored or recreated elsewhere, and that instance \
-                 owns the bucket (incarnation {} there, {} here); hint: {CONTINUE_HINT}; to continue \
-                 from these snapshots instead, stop all nodes and run `klamm cluster recover --from-snapshot`",
-                stored.incarnation.number, self.incarnation.number
-            )),
+            Some(stored) => {
+                // A recovery cannot take the bucket from another history.
+                let can_recover = self.incarnation.has_history_of(stored.incarnation);
+                Ownership::Foreign(format!(
+                    "this cluster was recovered, restored or recreated elsewhere, and that instance \
+                     owns the bucket (incarnation {} there, {} here); hint: {CONTINUE_HINT}{}",
+                    stored.incarnation.number,
+                    self.incarnation.number,
+                    if can_recover { RECOVER_HINT } else { EARLY_SNAPSHOT_HINT }
+                ))
+            }
         }
     }
 }
@@ -160,6 +168,16 @@ mod tests {
         }
         let released = Owner { previous: None, ..owner("a", 2, 2) };
         assert!(continues(&released, &first) && !continues(&released, &owner("a", 2, 99)));
+    }
+
+    #[test]
+    fn recovery_is_suggested_only_within_one_history() {
+        for (stored, is_suggested) in [(owner("a", 2, 5), true), (owner("a", 1, 6), false)] {
+            let Ownership::Foreign(reason) = owner("a", 1, 5).classify(Some(&stored)) else {
+                panic!("{stored:?} keeps the bucket");
+            };
+            assert_eq!(reason.contains("--from-snapshot"), is_suggested, "{reason}");
+        }
     }
 
     #[test]
