@@ -1,6 +1,6 @@
 //! The events and properties of the workload in which brokers start from copies of disks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::checks::{Check, CheckResult};
 use crate::history::{Event, History, RecordId};
@@ -28,9 +28,10 @@ pub enum CopyEvent {
     },
     /// The grace period has passed since the whole cluster was restored.
     Collected {
-        /// The segments that were uploaded after the snapshots, and whose records are now neither in
-        /// the bucket nor in the log.
-        deleted: Vec<String>,
+        /// The records of the segments that the bucket had before, and no longer has, by key.
+        deleted: BTreeMap<String, BTreeSet<RecordId>>,
+        /// The records of the restored cluster.
+        found: BTreeSet<RecordId>,
     },
 }
 
@@ -94,12 +95,14 @@ fn copy_changes_nothing(history: &History) -> CheckResult {
     result
 }
 
-/// No object that is newer than the snapshots is deleted.
+/// A restored cluster deletes no segment with a record that it lacks. It may upload the same records again.
 fn newer_objects_stay(history: &History) -> CheckResult {
     let mut result = CheckResult::default();
     for event in events(history) {
-        if let CopyEvent::Collected { deleted } = event {
-            result.expect(deleted.is_empty(), || format!("newer objects are deleted: {deleted:?}"));
+        if let CopyEvent::Collected { deleted, found } = event {
+            let newer = deleted.iter().filter(|(_, records)| !records.is_subset(found));
+            let keys: Vec<&String> = newer.map(|(key, _)| key).collect();
+            result.expect(keys.is_empty(), || format!("newer objects are deleted: {keys:?}"));
         }
     }
     result

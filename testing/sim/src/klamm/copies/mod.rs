@@ -3,6 +3,7 @@
 //!
 //! An administrator does only what a node's message says. Three runs of four have a bucket.
 
+mod objects;
 mod site;
 mod steps;
 
@@ -90,6 +91,10 @@ pub(super) async fn run(
     });
     run.original.ids().for_each(|id| run.original.start(id));
     run.wait_until_serving(&run.original).await;
+    // A snapshot from before the first use of the bucket needs another prefix.
+    while run.ctx.has_bucket && !run.keys().await.contains("owner") {
+        run.simulation.sleep(RETRY_BACKOFF).await;
+    }
     run.create_topic(ORDERS).await;
     let producer = run.simulation.add_host("producer");
     run.simulation.start(producer, |world| Box::pin(produce(world, Rc::clone(&run))));
@@ -184,21 +189,35 @@ impl Run {
 
     /// Waits until all of the original's replicas are in sync, and all voters vote with their current disks.
     async fn wait_until_in_sync(&self) {
+        let mut recorded = None;
         loop {
             self.wait_until_serving(&self.original).await;
-            let admin = self.admin(&self.original);
-            let are_replicas_in_sync = admin.topics(None).await.is_ok_and(|metadata| {
-                let mut partitions = metadata.topics.values().flat_map(|it| it.partitions.values());
-                partitions.all(|it| it.leader.is_some() && it.isr.len() == it.replicas.len())
-            });
-            let brokers = admin.describe_brokers().await.unwrap_or_default();
-            if are_replicas_in_sync
-                && brokers.iter().filter(|it| it.is_voter).count() == self.ctx.brokers
-            {
-                return;
+            let Some(reason) = self.why_not_in_sync().await else { return };
+            if recorded.as_ref() != Some(&reason) {
+                self.simulation.record(format_args!("waiting: {reason}"));
+                recorded = Some(reason);
             }
             self.simulation.sleep(5 * RETRY_BACKOFF).await;
         }
+    }
+
+    async fn why_not_in_sync(&self) -> Option<String> {
+        let admin = self.admin(&self.original);
+        let metadata = match admin.topics(None).await {
+            Ok(metadata) => metadata,
+            Err(error) => return Some(error.to_string()),
+        };
+        let brokers = admin.describe_brokers().await.unwrap_or_default();
+        for (name, topic) in &metadata.topics {
+            let mut partitions = topic.partitions.values();
+            let unready =
+                partitions.find(|it| it.leader.is_none() || it.isr.len() < it.replicas.len());
+            if let Some(partition) = unready {
+                return Some(format!("{name} has {partition:?}"));
+            }
+        }
+        let voters = brokers.iter().filter(|it| it.is_voter).count();
+        (voters != self.ctx.brokers).then(|| format!("{voters} brokers are voters"))
     }
 
     /// Returns the records of all of a cluster's topics.

@@ -1,11 +1,10 @@
 //! The things that an administrator does with snapshots. Each begins with all replicas in sync.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use broker::{Recovery, RecoveryKind};
-use engine::tier::{Manifest, ManifestEntry, topic_of};
 use world::simulated::{DiskSnapshot, HostId};
 use world::sync::lock;
 
@@ -71,8 +70,8 @@ impl Run {
     async fn back_up(&self) -> Backup {
         let started_at = self.simulation.elapsed();
         let (mut disks, mut newest_voter) = (BTreeMap::new(), 0);
-        let spread_ms = [1, 500, 5000][self.draw("spread", 3) as usize];
         for id in self.shuffled(self.original.ids()) {
+            let spread_ms = [1, 1, 500, 5000][self.draw("spread", 4) as usize];
             self.sleep_up_to("between-snapshots", spread_ms).await;
             disks.insert(id, self.snapshot(id).await);
             newest_voter = if id < self.ctx.brokers { id } else { newest_voter };
@@ -136,26 +135,21 @@ impl Run {
         let topics = self.topic_ids().await;
         // Only a recovery takes back what the bucket has. It must know the topic from the bucket's metadata.
         let is_uploaded = |it: &super::Acked| {
-            let end = topics.get(&it.topic).and_then(|id| uploaded.get(id)).map(|(end, _)| *end);
+            let end = topics.get(&it.topic).and_then(|id| uploaded.get(id)).map(|it| it.end);
             is_recovered && Some(it.offset) < end
         };
         let expected = self.acked_where(|it| it.at < backup.started_at || is_uploaded(it));
         let forbidden = self.cloned.borrow().clone();
         self.acked.borrow_mut().retain(|it| found.contains(&it.record));
         self.topics.borrow_mut().retain(|name| topics.contains_key(name));
-        self.record(CopyEvent::Read { after: NAMES[0], expected, forbidden, found });
+        self.record(CopyEvent::Read { after: NAMES[0], expected, forbidden, found: found.clone() });
         self.is_producing.set(true);
         if self.ctx.has_bucket {
             self.simulation.sleep(CLEANUP_TIME).await;
             let keys = self.keys().await;
-            // A recovered cluster lists them again, and may then merge them.
-            let is_listed = |id: &wire::Uuid| is_recovered && topics.values().any(|it| it == id);
-            let segments =
-                uploaded.iter().filter(|(id, _)| !is_listed(id)).flat_map(|(_, (_, it))| it);
-            let started_ms = self.wall_ms_at(backup.ended_at);
-            let newer = segments.filter(|(_, created_ms)| *created_ms > started_ms);
-            let deleted = newer.map(|(key, _)| key.clone()).filter(|key| !keys.contains(key));
-            self.record(CopyEvent::Collected { deleted: deleted.collect() });
+            let segments = uploaded.into_values().flat_map(|it| it.segments);
+            let deleted = segments.filter(|(key, _)| !keys.contains(key)).collect();
+            self.record(CopyEvent::Collected { deleted, found });
         }
     }
 
@@ -169,7 +163,7 @@ impl Run {
         let deadline = self.simulation.elapsed() + START_TIME;
         while self.simulation.elapsed() < deadline {
             site.restart_rejoining();
-            self.simulation.sleep(RETRY_BACKOFF).await;
+            self.sleep_up_to("restart", 2000).await;
         }
         if site.ids().all(|id| site.state(id) == Some(NodeState::Serving)) {
             return true;
@@ -313,12 +307,6 @@ impl Run {
         });
     }
 
-    fn wall_ms_at(&self, elapsed: Duration) -> i64 {
-        let ago_ms = i64::try_from((self.simulation.elapsed() - elapsed).as_millis())
-            .expect("runs are short");
-        self.world.clock.wall_ms() - ago_ms
-    }
-
     async fn topic_ids(&self) -> BTreeMap<String, wire::Uuid> {
         loop {
             match self.admin(&self.original).topics(None).await {
@@ -328,39 +316,5 @@ impl Run {
                 Err(_) => self.simulation.sleep(RETRY_BACKOFF).await,
             }
         }
-    }
-
-    async fn keys(&self) -> BTreeSet<String> {
-        let bucket = self.simulation.bucket(self.admin_host);
-        bucket.list("", None, usize::MAX).await.expect("the bucket works").into_iter().collect()
-    }
-
-    /// Returns, for each topic's newest manifest, its end offset, and its segments' keys and times.
-    async fn uploaded(&self) -> BTreeMap<wire::Uuid, (i64, Vec<(String, i64)>)> {
-        let mut newest = BTreeMap::new();
-        for key in self.keys().await.into_iter().filter(|key| key.ends_with(".manifest")) {
-            let (dir, name) = key.rsplit_once('/').expect("a topic's objects are in directories");
-            let name: engine::tier::ObjectName = name.parse().expect("brokers write valid names");
-            newest
-                .entry(dir.to_owned())
-                .or_insert_with(BTreeMap::new)
-                .insert((name.epoch, name.id), key);
-        }
-        let mut uploaded = BTreeMap::new();
-        for (dir, mut manifests) in newest {
-            let (_, key) = manifests.pop_last().expect("it has an entry");
-            let object =
-                self.simulation.bucket(self.admin_host).get(&key).await.expect("it was listed");
-            let manifest = Manifest::decode(&object.bytes).expect("the manifest is valid");
-            let segments = manifest.newest_first().into_iter().filter_map(|entry| match entry {
-                ManifestEntry::Segment(it) => {
-                    Some((format!("{dir}/{}", it.name()), it.id.created_ms()))
-                }
-                ManifestEntry::Chunk(_) => None,
-            });
-            let topic = topic_of(&key).expect("it is a topic's object");
-            uploaded.insert(topic, (manifest.end().unwrap_or(0), segments.collect()));
-        }
-        uploaded
     }
 }
