@@ -28,6 +28,17 @@ data:
     if cause.message ~= nil and cause.message ~= "" then
       message = message .. ": " .. cause.message
     end
+    local critical = {VolumeAtRisk = "True", RecordsKept = "True"} -- generated: critical
+    local warnings = {BrokerDegraded = "True", NamespaceUnwatched = "True", RackUnknown = "True", Restorable = "False", StorageDiffers = "True", TieredStorageReady = "False", Unreplicated = "True", VolumesUnprotected = "True", RecordsLost = "True", ConfigLeftover = "True"} -- generated: warnings
+    for _, condition in ipairs(obj.status.conditions) do
+      local is_critical = critical[condition.type] == condition.status
+      if is_critical then
+        status = "Degraded"
+      end
+      if is_critical or warnings[condition.type] == condition.status then
+        message = message .. "; " .. condition.type .. ": " .. (condition.message or "")
+      end
+    end
     return { status = status, message = message }
   # Generated from the list of kinds:
   resource.customizations.health.klamm.io_Topic: *health

@@ -42,7 +42,7 @@ impl Owner {
 
 impl Serialize for Owner {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Ownership { owner, protection, used_by, is_orphaned } = &self.0;
+        let Ownership { owner, protection, used_by, is_orphaned, memory: _ } = &self.0;
         let value = json!({
             "kind": owner.kind.name(), "namespace": &*owner.namespace, "name": &*owner.name,
             "protected": *protection != Protection::None, "protectedFromClients": *protection == Protection::Clients,

@@ -170,7 +170,11 @@ pub(crate) fn ready_columns(resource: &Resource) -> (String, String, String) {
         && get(conditions::RECONCILING).is_none()
         && get(conditions::STALLED).is_none();
     let message_source = if is_settled {
-        get(crds::topic::RECORDS_LOST).or_else(|| get(crds::topic::CONFIG_LEFTOVER))
+        // The most serious warning, and of several the first.
+        let all = resource.conditions().iter().rev();
+        let warnings =
+            all.filter(|it| it.lasting_severity() >= Some(conditions::Severity::Warning));
+        warnings.max_by_key(|it| it.lasting_severity())
     } else {
         Some(ready)
     };

@@ -1,12 +1,12 @@
 //! The ValidatingAdmissionPolicies that ship with the CRDs.
 //!
-//! They hold the rules that a CRD cannot: those that read `config` or a size, whose values have several types, and those
-//! about names, which must not block the deletion of an existing resource.
+//! They hold the rules that a CRD cannot: those that read `config` or a size, whose values have several types, those that
+//! read the namespace, and those about names, which must not block the deletion of an existing resource.
 
 use serde_json::{Value, json};
 
 use crate::rules::{HasRules, Predicate};
-use crate::{Cluster, GROUP, Topic};
+use crate::{Cluster, GROUP, Kind, Topic};
 
 /// The longest name of a Cluster, from which DNS labels are derived.
 pub const CLUSTER_NAME_MAX: usize = 40;
@@ -45,7 +45,8 @@ pub fn yaml() -> String {
             ),
         ),
     ];
-    let objects = [policy::<Cluster>(name_rules), policy::<Topic>(Vec::new())].concat();
+    let objects =
+        [policy::<Cluster>(name_rules), policy::<Topic>(Vec::new()), references()].concat();
     let to_yaml = |it: &Value| serde_saphyr::to_string(it).expect("a policy is strings and maps");
     format!(
         "{}{}",
@@ -73,7 +74,24 @@ fn policy<T: HasRules>(mut validations: Vec<Value>) -> [Value; 2] {
         validations.push(validation(&cel, &format!("spec{}: {}", rule.field, rule.message)));
     }
     let plural = T::crd().spec.names.plural;
-    let name = format!("klamm-{plural}");
+    policy_objects(&format!("klamm-{plural}"), &[&plural], &validations)
+}
+
+/// Keeps a resource from moving to a Cluster in another namespace by adding or removing `clusterRef.namespace`.
+fn references() -> [Value; 2] {
+    let (mut plurals, mut validations) = (Vec::new(), Vec::new());
+    for kind in Kind::ALL {
+        for (cel, message) in kind.policy_transitions() {
+            let cel = cel.replace("oldSelf.", "oldObject.").replace("self.", "object.");
+            let expression = format!("request.kind.kind != '{kind}' || oldObject == null || {cel}");
+            validations.push(json!({ "expression": expression, "message": message }));
+            plurals.push(kind.plural());
+        }
+    }
+    policy_objects("klamm-references", &plurals, &validations)
+}
+
+fn policy_objects(name: &str, plurals: &[&str], validations: &[Value]) -> [Value; 2] {
     let object = |kind: &str, spec: Value| {
         json!({
             "apiVersion": "admissionregistration.k8s.io/v1",
@@ -85,7 +103,7 @@ fn policy<T: HasRules>(mut validations: Vec<Value>) -> [Value; 2] {
     let policy = json!({
         "failurePolicy": "Fail",
         "matchConstraints": { "resourceRules": [{
-            "apiGroups": [GROUP], "apiVersions": ["*"], "resources": [plural],
+            "apiGroups": [GROUP], "apiVersions": ["*"], "resources": plurals,
             "operations": ["CREATE", "UPDATE"],
         }]},
         "matchConditions": [{

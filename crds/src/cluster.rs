@@ -49,13 +49,14 @@ use crate::tiering::{Bootstrap, FromBucket, FromBucketMode, TieredStorage};
     printcolumn = r#"{"name":"Paused","type":"boolean","jsonPath":".spec.paused","priority":1}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::cluster_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct ClusterSpec {
     /// Number of brokers. Must be omitted if `nodePools` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub replicas: Option<i32>,
-    /// Groups of nodes, each with its own size, roles and pod template. Replaces `replicas`.
+    /// Groups of nodes, each with its own size, roles and pod template. Replaces `replicas`: existing
+    /// brokers are drained into the pools, whose `firstId`s must then be at least 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub node_pools: Vec<NodePool>,
@@ -65,7 +66,7 @@ pub struct ClusterSpec {
     pub ordinals: Option<Ordinals>,
     /// Persistent storage for each broker.
     pub storage: Storage,
-    /// Object storage for the closed segments of tiered topics. Cannot be removed once set.
+    /// Object storage for the closed segments of tiered topics. Cannot be removed or change its bucket while that is in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiered_storage: Option<TieredStorage>,
     /// Initial data of a new Cluster. Immutable, except for `takeover`. By default the Cluster
@@ -145,9 +146,10 @@ pub struct ClusterSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Storage size per broker, for example `10Gi`. Can be increased but not decreased.
+    /// Storage size per broker, for example `10Gi`. Volumes grow with it, but never shrink.
     pub size: Quantity,
-    /// StorageClass of the volumes. Immutable. If omitted, the default StorageClass is used.
+    /// StorageClass of the volumes. Changing it replaces them one at a time. If omitted, new volumes get the
+    /// default StorageClass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
@@ -177,10 +179,10 @@ pub struct Storage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PoolStorage {
-    /// Storage size per node. Can be increased but not decreased.
+    /// Storage size per node. Volumes grow with it, but never shrink.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<Quantity>,
-    /// StorageClass of the volumes. Immutable.
+    /// StorageClass of the volumes. Changing it replaces them one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
@@ -531,6 +533,9 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub restorable_until: Option<String>,
+    /// The bucket that the brokers are configured with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<BucketStatus>,
     /// An upgrade that has not been finalized.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
@@ -547,8 +552,19 @@ pub struct ClusterStatus {
     pub listeners: Vec<ListenerStatus>,
     /// Current conditions of the Cluster. The resource reference lists their reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+/// The bucket that the brokers are configured with.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BucketStatus {
+    /// The value of `tieredStorage.bucket` that is in effect.
+    #[schemars(length(max = 1024))]
+    pub url: String,
+    /// Whether the brokers have stored anything in it. Until then, it can be changed or removed.
+    pub in_use: bool,
 }
 
 /// An upgrade that has not been finalized.
@@ -605,48 +621,6 @@ pub struct ListenerStatus {
     pub bootstrap: String,
 }
 
-/// Condition: brokers run with outdated settings or an outdated image, or a restart was requested.
-pub const RESTART_PENDING: &str = "RestartPending";
-
-/// Condition: nodes need a restart, but none can safely be stopped now.
-pub const ROLLOUT_BLOCKED: &str = "RolloutBlocked";
-
-/// Condition: the operator's default image differs from the brokers', which keep theirs until
-/// `image` is changed.
-pub const UPGRADE_AVAILABLE: &str = "UpgradeAvailable";
-
-/// Condition: all brokers run a new version that is not finalized, so rollback is still possible.
-pub const FINALIZE_PENDING: &str = "FinalizePending";
-
-/// Condition: the brokers' requests to the bucket in `tieredStorage` succeed.
-pub const TIERED_STORAGE_READY: &str = "TieredStorageReady";
-
-/// Condition: a new Cluster could be restored from the bucket in `tieredStorage`.
-pub const RESTORABLE: &str = "Restorable";
-
-/// Condition: volumes are smaller than `storage.size`.
-pub const STORAGE_PENDING: &str = "StoragePending";
-
-/// Condition: `rack` is set, but a broker has no rack.
-pub const RACK_UNKNOWN: &str = "RackUnknown";
-
-/// Condition: all pods of the console are up to date and ready.
-pub const CONSOLE_READY: &str = "ConsoleReady";
-
-/// Condition: a broker runs but does not work, and the controller has demoted it.
-pub const BROKER_DEGRADED: &str = "BrokerDegraded";
-
-/// Condition: one Kubernetes node runs several of the Cluster's pods, and at least half of them.
-pub const NODE_SHARED: &str = "NodeShared";
-/// Condition: a running node has a volume that would be deleted together with its pod.
-pub const VOLUME_AT_RISK: &str = "VolumeAtRisk";
-
-/// Condition: the Cluster accepts resources from a namespace that its operator does not watch.
-pub const NAMESPACE_UNWATCHED: &str = "NamespaceUnwatched";
-
-/// Condition: the Cluster has `deletionProtection`, but deleting its namespace may delete its volumes.
-pub const VOLUMES_UNPROTECTED: &str = "VolumesUnprotected";
-
 reasons! {
     /// The reasons in a Cluster's conditions and Events.
     ClusterReason {
@@ -665,6 +639,10 @@ reasons! {
         Rolling: "A rolling restart is in progress.",
         ScaleDownRefused: "Scaling down would leave too few brokers for the existing data or \
                            replication factors, or too few voters.",
+        ChangeRefused: "The spec names another bucket than the one that is in use. Nothing was changed.",
+        CannotShrink: "A claim requests more than `storage.size`.",
+        OtherStorageClass: "A volume has another class than the spec, which has not changed.",
+        SingleReplica: "Topics have one replica, so each restart of their broker makes them unavailable.",
         NotYetRestarted: "Some brokers still run the previous spec. Each restarts when it is safe.",
         CannotBeMissed: "No broker can be stopped safely now, or another disruption is in \
                          progress.",

@@ -84,7 +84,9 @@ impl ClusterSpec {
         named.min_by_key(|it| {
             let has = |type_| it.authentication.as_ref().is_some_and(|it| it.type_ == type_);
             let lacks_issuer = console.oidc.is_some() && !has(AuthenticationType::OAuth);
-            (has(AuthenticationType::Tls), lacks_issuer, it.type_ != ListenerType::Internal)
+            let is_unusable =
+                has(AuthenticationType::Tls) || has(AuthenticationType::ServiceAccount);
+            (is_unusable, lacks_issuer, it.type_ != ListenerType::Internal)
         })
     }
 }

@@ -42,7 +42,7 @@ use crate::rules;
     printcolumn = r#"{"name":"Type","type":"string","jsonPath":".status.type","priority":1}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::consumer_group_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct ConsumerGroupSpec {
     /// The Cluster that the group belongs to. Immutable.
     pub cluster_ref: ClusterRef,
@@ -65,9 +65,11 @@ pub struct ConsumerGroupSpec {
     #[serde(default)]
     pub deletion_policy: GroupDeletionPolicy,
     /// If true, the API server rejects deletion of this resource, and the operator never deletes
-    /// the group. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+    /// the group. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
     /// but a protected Cluster keeps the group. False lifts the Cluster's protection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::scalar::inheritable")]
+    #[schemars(schema_with = "crate::scalar::inheritable_schema")]
     pub deletion_protection: Option<bool>,
     /// If true, the operator makes no changes but still updates the status.
     #[serde(default)]
@@ -91,6 +93,9 @@ pub struct Queue {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay: Option<Span>,
     /// If true, no jobs are delivered. Workers can finish those that they have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<bool>,
+    /// An older name of `paused`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended: Option<bool>,
     /// How long a worker may hold a record before it is redelivered, for example `45s`. By default,
@@ -146,8 +151,8 @@ pub struct Jobs {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Reset {
-    /// An arbitrary string that identifies the reset. Each token runs exactly once. Changing any
-    /// other field of the reset requires a new token.
+    /// An arbitrary string that identifies the reset. A token runs at most once, even on a standby or in
+    /// a recreated resource. Changing any other field of the reset requires a new token.
     #[schemars(length(min = 1, max = 64))]
     pub token: String,
     /// Target of the reset. Set exactly one field.
@@ -539,4 +544,11 @@ impl ConsumerGroup {
 
 fn default_true() -> bool {
     true
+}
+
+impl Queue {
+    /// Whether `paused` or its older name is true.
+    pub fn is_paused(&self) -> bool {
+        self.paused.or(self.suspended) == Some(true)
+    }
 }

@@ -53,6 +53,7 @@ pub use connect::connector::{Connector, ConnectorSpec, ConnectorStatus};
 pub use connect::{Connect, ConnectSpec, ConnectStatus};
 pub use consumer_group::{ConsumerGroup, ConsumerGroupSpec, ConsumerGroupStatus};
 pub use duration::Span;
+pub use limit::Limit;
 pub use mirror::{Mirror, MirrorSpec, MirrorStatus};
 pub use parse::{ParseError, parse};
 pub use quantity::Quantity;
@@ -62,7 +63,7 @@ pub use resource::{Key, Kind, Resource};
 pub use rules::{FieldError, validate};
 pub use topic::{Topic, TopicSpec, TopicStatus};
 pub use user::{User, UserSpec, UserStatus};
-pub use values::{duration, quantity, scalar};
+pub use values::{duration, limit, quantity, scalar};
 
 /// The API group of all kinds.
 pub const GROUP: &str = "klamm.io";

@@ -31,7 +31,7 @@ use crate::{ClusterRef, Quantity, rules};
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::mirror_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct MirrorSpec {
     /// The Cluster that receives the copy. Immutable.
     pub cluster_ref: ClusterRef,
@@ -71,8 +71,11 @@ pub struct MirrorSpec {
     /// retention applies.
     #[serde(default)]
     pub follow_log_start: bool,
-    /// Whether topics that already have records become read-only and continue from the source. Use it
-    /// to reverse a mirror. Empty topics are always adopted.
+    /// What to do with topics that already have records. `Adopt` makes them read-only and continues from
+    /// the source, which reverses a mirror. `Fail`, the default, reports them. Empty topics are always adopted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub existing: Option<crate::topic::ExistingPolicy>,
+    /// An older spelling: true means `existing: Adopt`.
     #[serde(default)]
     pub adopt_existing: bool,
 }

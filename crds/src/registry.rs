@@ -109,7 +109,7 @@ pub enum ValidationMode {
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::schema_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct SchemaSpec {
     /// The Cluster whose registry holds the schema. Immutable.
     pub cluster_ref: ClusterRef,
@@ -136,9 +136,11 @@ pub struct SchemaSpec {
     #[serde(default)]
     pub deletion_policy: SchemaDeletionPolicy,
     /// If true, the API server rejects deletion of this resource, and the operator never deletes
-    /// the subject. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+    /// the subject. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
     /// but a protected Cluster keeps the subject. False lifts the Cluster's protection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::scalar::inheritable")]
+    #[schemars(schema_with = "crate::scalar::inheritable_schema")]
     pub deletion_protection: Option<bool>,
 }
 

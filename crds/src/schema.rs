@@ -4,11 +4,10 @@
 //! This is the schema in the CRD, so each bound is declared once, on its field. Only the keywords
 //! that Klamm's schemas use are supported; `tests/agreement.rs` fails if another one appears.
 
-use kube::CustomResourceExt;
 use regex_lite::Regex;
 use serde_json::{Map, Value, json};
 
-use crate::rules::FieldError;
+use crate::rules::{FieldError, HasRules};
 
 /// The keywords that [`check`] supports, and those that impose no constraint.
 pub const KEYWORDS: [&str; 24] = [
@@ -39,8 +38,8 @@ pub const KEYWORDS: [&str; 24] = [
 ];
 
 /// Returns a kind's schema from its CRD, with `apiVersion`, `kind` and `metadata` added.
-pub fn for_kind<T: CustomResourceExt>() -> Value {
-    let crd = serde_json::to_value(T::crd()).expect("a CRD serializes to JSON");
+pub fn for_kind<T: HasRules>() -> Value {
+    let crd = crate::rules::crd::<T>();
     let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema");
     let mut schema = schema.cloned().expect("every CRD has a schema");
     for (field, type_) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
@@ -78,6 +77,7 @@ fn check_node(schema: &Value, value: &Value, path: &str, errors: &mut Vec<FieldE
         // A field without a type; see `scalar`.
         (None, Value::Object(_)) if schema.contains_key("properties") => "object",
         (None, Value::Number(_)) if schema.contains_key("x-kubernetes-int-or-string") => "integer",
+        (None, Value::Bool(_)) if schema.contains_key("enum") => "boolean",
         (None, Value::Number(_) | Value::Bool(_)) => {
             return check_string(schema, &crate::scalar::to_text(value.clone()), path, errors);
         }
@@ -208,10 +208,15 @@ fn check_string(schema: &Map<String, Value>, text: &str, path: &str, errors: &mu
         errors,
     );
     if let Some(allowed) = schema.get("enum").and_then(Value::as_array) {
+        let takes_boolean = allowed.iter().any(Value::is_boolean);
         let allowed: Vec<&str> = allowed.iter().filter_map(Value::as_str).collect();
         if !allowed.contains(&text) {
             let error = FieldError::new(path, format!("unknown value: {text:?}"));
             errors.push(match nearest(text, allowed.iter().copied()) {
+                _ if takes_boolean => error.hint(format!(
+                    "write true or false, without quotes, or {}",
+                    allowed.join(", ")
+                )),
                 Some(suggestion) => error.hint(format!("did you mean {suggestion}?")),
                 None => error.hint(format!("one of {}", allowed.join(", "))),
             });

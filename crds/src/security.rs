@@ -12,11 +12,6 @@ use crate::quantity::Quantity;
 use crate::rules;
 use crate::user::Quotas;
 
-/// Condition: every port authenticates its clients, and ACLs are enforced.
-pub const SECURED: &str = "Secured";
-/// Condition: a change of the internal protocol, of authorization or of a CA is in progress.
-pub const SECURITY_PENDING: &str = "SecurityPending";
-
 /// Internal TLS and certificate authorities.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -77,12 +72,18 @@ pub struct CertificateAuthority {
 #[serde(rename_all = "camelCase")]
 pub struct ListenerAuthentication {
     /// `SCRAM`: passwords, with SCRAM-SHA-512, SCRAM-SHA-256 and, over TLS, PLAIN. `TLS`:
-    /// certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER.
+    /// certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER. `ServiceAccount`:
+    /// tokens of this Kubernetes cluster's ServiceAccounts that a User names, with OAUTHBEARER.
     #[serde(rename = "type")]
     pub type_: AuthenticationType,
     /// Token validation. Required for `OAuth`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oauth: Option<OAuth>,
+    /// The audience of the pods' projected tokens. Required for `ServiceAccount`. Choose one for each
+    /// Cluster, and never that of the API server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-zA-Z0-9._:/-]+$"))]
+    pub audience: Option<String>,
 }
 
 /// The kinds of credentials that a listener can accept.
@@ -96,6 +97,8 @@ pub enum AuthenticationType {
     Tls,
     /// JSON Web Tokens.
     OAuth,
+    /// Tokens of Kubernetes ServiceAccounts.
+    ServiceAccount,
 }
 
 /// Validation of JSON Web Tokens.

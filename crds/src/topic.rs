@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster_ref::ClusterRef;
 use crate::conditions::{Condition, reasons};
 use crate::duration::Span;
+use crate::limit::Limit;
 use crate::quantity::Quantity;
 use crate::registry::Validation;
 use crate::rules;
@@ -39,15 +40,15 @@ use crate::tiering::Tiering;
     printcolumn = r#"{"name":"Policy","type":"string","jsonPath":".spec.deletionPolicy","priority":1}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::topic_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct TopicSpec {
-    /// The Cluster that the topic belongs to. Immutable.
+    /// The Cluster that the topic belongs to. Immutable once the topic exists.
     pub cluster_ref: ClusterRef,
-    /// The Kafka topic name. Defaults to the resource's name. Immutable.
+    /// The Kafka topic name. Defaults to the resource's name. Immutable once the topic exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9._-]+$"))]
     pub topic_name: Option<String>,
-    /// Number of partitions. Can be increased but not decreased. Defaults to the brokers'
+    /// Number of partitions. Cannot be less than the topic has. Defaults to the brokers'
     /// `num.partitions`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100_000))]
@@ -59,6 +60,10 @@ pub struct TopicSpec {
     /// Retention limits by time and size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
+    /// How old records are removed (`cleanup.policy`). `Delete`: by `retention`. `Compact`: only the
+    /// latest record of each key is kept. `CompactAndDelete`: both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cleanup_policy: Option<CleanupPolicy>,
     /// Tiered storage for this topic. Defaults to the Cluster's `tieredStorage.enabledByDefault`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiering: Option<Tiering>,
@@ -71,8 +76,9 @@ pub struct TopicSpec {
     pub max_message_bytes: Option<Quantity>,
     /// Compression of stored batches (`compression.type`). `Producer` keeps the producer's codec.
     /// `Uncompressed` stores them without compression. `Gzip`, `Snappy`, `Lz4` and `Zstd`
-    /// recompress with that codec.
+    /// recompress with that codec. Kafka's lowercase names work too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "compression_schema")]
     pub compression: Option<Compression>,
     /// When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
     /// have it in memory. `Fsync`: after they have also flushed it to
@@ -110,15 +116,22 @@ pub struct TopicSpec {
     /// `Fail` leaves it unchanged and reports `Conflict`.
     #[serde(default)]
     pub existing: ExistingPolicy,
+    /// Whether a deleted topic of this name that the brokers still keep is brought back, if the topic is
+    /// missing or has never had a record. If omitted, the condition `RecordsKept` reports such a topic.
+    /// False lets it expire without a report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undelete: Option<bool>,
     /// What happens when this resource is deleted. `Delete` deletes the topic and its records,
     /// unless it is protected, another resource declares it, or the Cluster no longer exists.
     /// `Retain` keeps the topic.
     #[serde(default)]
     pub deletion_policy: TopicDeletionPolicy,
     /// If true, the API server rejects deletion of this resource, and the operator never deletes
-    /// the topic. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+    /// the topic. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
     /// but a protected Cluster keeps the topic. False lifts the Cluster's protection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::scalar::inheritable")]
+    #[schemars(schema_with = "crate::scalar::inheritable_schema")]
     pub deletion_protection: Option<bool>,
     /// If true, brokers also refuse Kafka clients and the command line that would delete the topic or
     /// its records, or shorten its retention. Sets `klamm.deletion.protection`, which outlives this resource.
@@ -133,30 +146,52 @@ pub struct TopicSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// How long records are kept, for example `7d` (`retention.ms`). For unlimited retention, omit
-    /// this and set `retention.ms` to `"-1"` in `config`.
+    /// How long records are kept, for example `7d` (`retention.ms`), or `-1` for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub time: Option<Span>,
-    /// How much of each partition is kept, for example `50Gi` (`retention.bytes`).
+    pub time: Option<Limit<Span>>,
+    /// How much of each partition is kept, for example `50Gi` (`retention.bytes`), or `-1` for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bytes: Option<Quantity>,
+    pub bytes: Option<Limit<Quantity>>,
+}
+
+/// How old records are removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum CleanupPolicy {
+    /// By age and size.
+    Delete,
+    /// When a later record has the same key.
+    Compact,
+    /// In both ways.
+    CompactAndDelete,
 }
 
 /// How record batches are compressed on the broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Compression {
     /// Keep the producer's codec.
+    #[serde(alias = "producer")]
     Producer,
     /// No compression.
+    #[serde(alias = "uncompressed")]
     Uncompressed,
     /// Compress with gzip.
+    #[serde(alias = "gzip")]
     Gzip,
     /// Compress with Snappy.
+    #[serde(alias = "snappy")]
     Snappy,
     /// Compress with LZ4.
+    #[serde(alias = "lz4")]
     Lz4,
     /// Compress with Zstandard.
+    #[serde(alias = "zstd")]
     Zstd,
+}
+
+fn compression_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    let names = ["Producer", "Uncompressed", "Gzip", "Snappy", "Lz4", "Zstd"].map(str::to_owned);
+    let lowercase = names.clone().map(|it| it.to_lowercase());
+    schemars::json_schema!({ "type": "string", "enum": ([names, lowercase].concat()) })
 }
 
 /// How followers in other racks get new records.
@@ -187,13 +222,13 @@ pub enum ConfigPolicy {
     Strict,
 }
 
-/// What to do if the topic already exists.
+/// What to do if the topic or user already exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ExistingPolicy {
-    /// Manage the topic and update it to match the spec.
+    /// Manage it and update it to match the spec.
     #[default]
     Adopt,
-    /// Leave the topic unchanged and report `Conflict`.
+    /// Leave it unchanged and report `Conflict`.
     Fail,
 }
 
@@ -280,13 +315,6 @@ pub struct Drift {
     pub keys: Vec<String>,
 }
 
-/// Condition: the topic was deleted outside of Klamm and created again without its records. The
-/// condition stays, and its `lastTransitionTime` is the latest occurrence.
-pub const RECORDS_LOST: &str = "RecordsLost";
-
-/// Condition: settings that were removed from the spec are still in effect.
-pub const CONFIG_LEFTOVER: &str = "ConfigLeftover";
-
 /// The topics in which brokers keep their own state.
 pub const INTERNAL_TOPICS: [&str; 5] = [
     "__cluster_metadata",
@@ -301,6 +329,7 @@ reasons! {
     TopicReason {
         Created: "The topic was created.",
         Adopted: "An existing topic was adopted and now matches the spec.",
+        Undeleted: "A deleted topic was brought back with its records.",
         InSync: "The topic matches the spec.",
         DriftCorrected: "An external change to the topic was reverted.",
         Syncing: "Changes are being applied.",
@@ -326,6 +355,8 @@ reasons! {
             Used in a Warning Event on the Cluster.",
         SettingsNotReset: "Settings that were removed from the spec are still in effect. Used in \
             a Warning Event and in the `ConfigLeftover` condition.",
+        NotUndeleted: "The brokers keep a deleted topic of this name. Used in a Warning Event and in the \
+            `RecordsKept` condition.",
         StepFailed: "A request to the brokers failed and will be retried.",
         Paused: "Reconciliation is paused.",
         Deleting: "The resource is being deleted.",

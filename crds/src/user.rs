@@ -10,6 +10,7 @@ use crate::invisible::VISIBLE_NAME;
 use crate::quantity::Quantity;
 use crate::rules;
 use crate::security::SecretTemplate;
+use crate::topic::ExistingPolicy;
 
 /// Desired state of a User.
 #[derive(Clone, Debug, PartialEq, Eq, CustomResource, Serialize, Deserialize, JsonSchema)]
@@ -32,7 +33,7 @@ use crate::security::SecretTemplate;
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::user_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct UserSpec {
     /// The Cluster that the user belongs to. Immutable.
     pub cluster_ref: ClusterRef,
@@ -43,9 +44,12 @@ pub struct UserSpec {
     pub username: Option<String>,
     /// The user's credential.
     pub authentication: UserAuthentication,
-    /// Whether to take over a user that already has a password or ACLs, and replace them. Defaults to
-    /// true, except in a Helm release, whose rollback would delete that user. A User outside the
-    /// Cluster's namespace never does.
+    /// What to do if the user already has a password or ACLs. `Adopt` replaces them, and `Fail` reports
+    /// `Conflict`. Defaults to `Adopt`, except in a Helm release, whose rollback would delete that user. A
+    /// User outside the Cluster's namespace never adopts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub existing: Option<ExistingPolicy>,
+    /// An older spelling: true means `existing: Adopt`, and false `Fail`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt_existing: Option<bool>,
     /// The listener that the Secret's settings connect to. Defaults to the first one that accepts
@@ -78,6 +82,10 @@ pub struct UserSpec {
     /// Limits per broker, shared by all of the user's connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<Quotas>,
+    /// If true, the API server rejects deletion of this resource, so that a mistaken uninstall does not
+    /// revoke the login. Deleting the namespace still revokes it. The Cluster's protection does not apply.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
 }
 
 /// The credential of a User.
@@ -86,9 +94,14 @@ pub struct UserSpec {
 pub struct UserAuthentication {
     /// `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
     /// `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
-    /// such as an OAuth subject. Immutable.
+    /// such as an OAuth subject. `ServiceAccount`: the token of a pod in this namespace, for
+    /// `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable.
     #[serde(rename = "type")]
     pub type_: CredentialType,
+    /// The ServiceAccount, for that type. Defaults to the resource's name. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9][a-z0-9.-]*$"))]
+    pub service_account_name: Option<String>,
     /// A Secret in this namespace that holds the password. By default one is generated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_secret_ref: Option<SecretKeyRef>,
@@ -110,6 +123,8 @@ pub enum CredentialType {
     Tls,
     /// Managed elsewhere.
     External,
+    /// The token of a Kubernetes ServiceAccount.
+    ServiceAccount,
 }
 
 /// One value of a Secret.
@@ -243,6 +258,10 @@ pub struct UserStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub secret_name: Option<String>,
+    /// For a ServiceAccount, the ConfigMap with the client settings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub config_map_name: Option<String>,
     /// When the certificate in the Secret expires (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40), extend("format" = "date-time"))]
@@ -287,18 +306,38 @@ impl User {
     /// The SASL user name or certificate common name. Namespaces contain no dots, so no namespace
     /// can produce another's names.
     pub fn username(&self) -> String {
-        let name = self.spec.username.clone().unwrap_or_else(|| self.name_any());
+        if self.spec.authentication.type_ == CredentialType::ServiceAccount {
+            let namespace = self.metadata.namespace.as_deref().unwrap_or("default");
+            return format!("system:serviceaccount:{namespace}:{}", self.service_account_name());
+        }
+        let name = self.own_name();
         match self.foreign_namespace() {
             Some(namespace) => format!("{namespace}.{name}"),
             None => name,
         }
     }
 
+    /// The user name without the namespace.
+    pub(crate) fn own_name(&self) -> String {
+        self.spec.username.clone().unwrap_or_else(|| self.name_any())
+    }
+
+    pub(crate) fn service_account_name(&self) -> String {
+        self.spec.authentication.service_account_name.clone().unwrap_or_else(|| self.name_any())
+    }
+
+    /// Whether the spec says to take over an existing user; `None` if it leaves that open.
+    pub fn adopts_existing(&self) -> Option<bool> {
+        self.spec.existing.map(|it| it == ExistingPolicy::Adopt).or(self.spec.adopt_existing)
+    }
+
     /// The principal without `User:`, as quotas name it.
     pub fn principal_name(&self) -> String {
         match self.spec.authentication.type_ {
             CredentialType::Tls => format!("CN={}", self.username()),
-            CredentialType::Scram | CredentialType::External => self.username(),
+            CredentialType::Scram | CredentialType::External | CredentialType::ServiceAccount => {
+                self.username()
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use serde_json::{Map, Number, Value, json};
 
 use crate::API_VERSION;
 use crate::Kind;
-use crate::conditions::NOT_OBSERVED;
+use crate::conditions::{NOT_OBSERVED, TYPES};
 
 /// The size limit for one CRD. Client-side apply stores a copy of the object in an annotation of at
 /// most 256 KiB, and this is half of that.
@@ -18,10 +18,9 @@ pub(crate) const GENERATED: &str =
 /// Returns every CRD as a JSON value.
 pub fn definitions() -> Vec<Value> {
     Kind::ALL
-        .map(Kind::crd)
         .into_iter()
-        .map(|crd| {
-            let mut crd = serde_json::to_value(crd).expect("a CRD serializes to JSON");
+        .map(|kind| {
+            let mut crd = kind.crd();
             floats_to_integers(&mut crd);
             let fields = &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
             remove_nullable(&mut fields["spec"]);
@@ -79,11 +78,45 @@ pub fn reference() -> String {
     for (crd, resource_kind) in definitions().iter().zip(Kind::ALL) {
         write_kind(&mut page, crd, &resource_kind.reasons(), &resource_kind.describe_rules());
     }
+    write_conditions(&mut page);
     page
 }
 
+fn write_conditions(page: &mut String) {
+    page.push_str(
+        "\n## Conditions\n\nA condition that reports a problem has these effects, and those of the lower severities:\n\n\
+         | Severity | Effect |\n| --- | --- |\n\
+         | Info | It is in the status |\n\
+         | Notice | It is in the metric `klamm_operator_condition`. For `Ready` and `Reconciling`, only a Cluster's is |\n\
+         | Warning | It causes a Warning Event, and `kubectl klamm status` and Argo CD show its message |\n\
+         | Critical | Argo CD reports `Degraded`, except for `RecordsLost` |\n\n\
+         | Condition | Kind | Meaning | Problem if | Severity | Alert |\n| --- | --- | --- | --- | --- | --- |\n",
+    );
+    for row in TYPES {
+        let kind = match row.kinds {
+            all if all == Kind::ALL => "All".to_owned(),
+            some => some.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(", "),
+        };
+        let alert = row.alert.map(|it| format!("`{it}`")).unwrap_or_default();
+        append(
+            page,
+            format_args!(
+                "| `{}` | {kind} | {} | {:?} | {:?} | {alert} |\n",
+                row.name, row.meaning, row.problem, row.severity
+            ),
+        );
+    }
+}
+
 pub(crate) fn format_rules<T: crate::rules::HasRules>() -> String {
-    T::rules().iter().map(|rule| format!("- `spec{}` {}\n", rule.field, rule.message)).collect()
+    let rules = T::rules().iter().map(|rule| (rule.field, rule.message));
+    let transitions = T::transitions().iter().map(|rule| (rule.field, rule.message));
+    let mut lines: Vec<String> = transitions
+        .chain(rules)
+        .map(|(field, message)| format!("- `spec{field}` {message}\n"))
+        .collect();
+    lines.dedup();
+    lines.concat()
 }
 
 fn write_kind(page: &mut String, crd: &Value, reasons: &[(&str, &str)], rules: &str) {
@@ -146,7 +179,7 @@ fn write_fields(page: &mut String, schema: &Value, path: &str) {
 fn type_of(field: &Map<String, Value>) -> String {
     let number = |key: &str| field.get(key).and_then(Value::as_f64).map(|it| format!("{it}"));
     if let Some(values) = field.get("enum").and_then(Value::as_array) {
-        let values: Vec<&str> = values.iter().filter_map(Value::as_str).collect();
+        let values: Vec<String> = values.iter().cloned().map(crate::scalar::to_text).collect();
         return values.join(", ");
     }
     match field.get("type").and_then(Value::as_str).unwrap_or_default() {
@@ -160,6 +193,13 @@ fn type_of(field: &Map<String, Value>) -> String {
             Some(max) => format!("string up to {max}"),
             None => "string".to_owned(),
         },
+        "" if field
+            .get("pattern")
+            .and_then(Value::as_str)
+            .is_some_and(|it| it.contains("ms|s")) =>
+        {
+            "duration".to_owned()
+        }
         "" => "size".to_owned(),
         "boolean" => "true or false".to_owned(),
         "array" => format!("list up to {}", number("maxItems").unwrap_or_default()),

@@ -17,6 +17,9 @@ struct Case {
     kind: String,
     #[serde(default)]
     old_spec: Option<Value>,
+    /// By default, one that shows that the old spec has taken effect.
+    #[serde(default)]
+    old_status: Option<Value>,
     spec: Value,
     #[serde(default)]
     errors: Vec<String>,
@@ -26,22 +29,56 @@ fn object(kind: &str, spec: &Value) -> Value {
     json!({
         "apiVersion": crds::API_VERSION,
         "kind": kind,
-        "metadata": { "name": "orders" },
+        "metadata": { "name": "orders", "namespace": "shop" },
         "spec": spec,
     })
+}
+
+impl Case {
+    fn old(&self) -> Option<Value> {
+        let mut old = object(&self.kind, self.old_spec.as_ref()?);
+        old["status"] = self.old_status.clone().unwrap_or_else(|| match self.kind.as_str() {
+            "Cluster" => json!({ "clusterId": "a", "brokers": [
+                { "id": 0, "state": "Ready", "pod": "orders-a-0" },
+                { "id": 100, "state": "Ready", "pod": "orders-b-0" },
+            ]}),
+            "Topic" => json!({ "topicId": "a", "partitions": old["spec"]["partitions"].as_i64().unwrap_or(1) }),
+            "ConsumerGroup" => json!({ "state": "Empty" }),
+            "User" => json!({ "principal": "User:orders" }),
+            "Schema" => json!({ "id": 1 }),
+            "Mirror" => json!({ "state": "Mirroring" }),
+            "Connect" => json!({ "groupId": "shop.orders" }),
+            _ => json!({ "type": "sink" }),
+        });
+        Some(old)
+    }
+}
+
+/// Returns the expression, field and message of each of a kind's rules and transitions.
+fn all_rules<T: HasRules>() -> impl Iterator<Item = [&'static str; 3]> {
+    let transitions = T::transitions().iter().map(|it| [it.cel, it.field, it.message]);
+    T::rules().iter().map(|it| [it.cel, it.field, it.message]).chain(transitions)
+}
+
+/// Rewrites a policy's rule for the evaluator of CRDs, which sees no namespace and escapes that word.
+fn as_crd_rule(cel: &str) -> String {
+    cel.replace("oldSelf.metadata.namespace", "'shop'").replace(".namespace", ".__namespace__")
 }
 
 /// Returns the CRD's schema, with the rules of the admission policy added.
 fn with_policy_rules<T: HasRules>() -> Value {
     let mut schema = schema::for_kind::<T>();
-    let rules =
-        schema["properties"]["spec"]["x-kubernetes-validations"].as_array_mut().expect("rules");
-    rules.extend(
-        T::rules()
-            .iter()
-            .filter(|it| it.needs_policy())
-            .map(|it| json!({ "rule": it.cel, "message": it.message })),
-    );
+    let add = |to: &mut Value, rule: &str, message: &str| {
+        let mut rules = to["x-kubernetes-validations"].as_array().cloned().unwrap_or_default();
+        rules.push(json!({ "rule": as_crd_rule(rule), "message": message }));
+        to["x-kubernetes-validations"] = rules.into();
+    };
+    for rule in T::rules().iter().filter(|it| it.needs_policy()) {
+        add(&mut schema["properties"]["spec"], rule.cel, rule.message);
+    }
+    for rule in T::transitions().iter().filter(|it| it.needs_policy()) {
+        add(&mut schema, rule.cel, rule.message);
+    }
     schema
 }
 
@@ -57,10 +94,11 @@ fn crd_errors<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<String> {
         Err(errors) => errors
             .iter()
             .map(|error| {
-                let rule = T::rules().iter().find(|it| it.cel == error.rule);
-                let rule = rule.unwrap_or_else(|| panic!("a rule failed to evaluate: {error:?}"));
-                assert_eq!(rule.message, error.message, "a rule failed to evaluate");
-                format!("spec{}", rule.field)
+                let rule = all_rules::<T>().find(|[cel, ..]| as_crd_rule(cel) == error.rule);
+                let [_, field, message] =
+                    rule.unwrap_or_else(|| panic!("a rule failed to evaluate: {error:?}"));
+                assert_eq!(message, error.message, "a rule failed to evaluate");
+                format!("spec{field}")
             })
             .collect(),
     }
@@ -103,7 +141,7 @@ fn check<T>(case: &Case)
 where
     T: HasRules + DeserializeOwned,
 {
-    let old = case.old_spec.as_ref().map(|spec| object(&case.kind, spec));
+    let old = case.old();
     let new = object(&case.kind, &case.spec);
     let expected: BTreeSet<String> = case.errors.iter().cloned().collect();
     let from_crd: BTreeSet<String> = crd_errors::<T>(old.as_ref(), &new).into_iter().collect();
@@ -138,7 +176,7 @@ fn local_validation_and_crd_agree_on_every_object() {
 fn every_rule_is_violated_by_some_object() {
     let mut violated: BTreeSet<(String, &str)> = BTreeSet::new();
     for case in cases() {
-        let old = case.old_spec.as_ref().map(|spec| object(&case.kind, spec));
+        let old = case.old();
         let new = object(&case.kind, &case.spec);
         if !case.errors.is_empty() {
             violated.extend(match case.kind.as_str() {
@@ -167,14 +205,14 @@ fn every_rule_is_violated_by_some_object() {
 
 fn rule_ids<T: HasRules>() -> impl Iterator<Item = (String, &'static str)> {
     let kind = T::crd().spec.names.kind;
-    T::rules().iter().map(move |rule| (kind.clone(), rule.cel))
+    all_rules::<T>().map(move |[cel, ..]| (kind.clone(), cel))
 }
 
 fn violated_rules<T: HasRules>(old: Option<&Value>, new: &Value) -> Vec<(String, &'static str)> {
     match kube_cel::Validator::new().validate(&with_policy_rules::<T>(), new, old) {
         Ok(()) => Vec::new(),
         Err(errors) => rule_ids::<T>()
-            .filter(|(_, cel)| errors.iter().any(|error| error.rule == *cel))
+            .filter(|(_, cel)| errors.iter().any(|error| error.rule == as_crd_rule(cel)))
             .collect(),
     }
 }

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use crds::Kind;
+use crds::conditions::{CRITICAL_ALERT, Severity, TYPES, WARNING_ALERT};
 use serde_json::Value;
 
 fn check_file(path: &str, expected: &str) {
@@ -74,6 +75,53 @@ fn every_list_of_kinds_is_complete() {
     check_generated_end("manifests/argocd-health.yaml", Kind::dependents().map(health));
     let files = Kind::ALL.iter().map(|kind| format!("  - crds/{}.yaml\n", kind.plural()));
     check_generated_end("manifests/kustomization.yaml", files);
+}
+
+/// Returns a hand-written file, in which each line that ends with a key of `values` has that value
+/// between the last `open` and the last `close` before the key.
+fn with_values(path: &str, [open, close]: [char; 2], values: &[(&str, String)]) -> String {
+    let text = read(path);
+    assert!(values.iter().all(|(key, _)| text.contains(key)), "{path} has all comments");
+    let fill = |line: &str| match values.iter().find(|(key, _)| line.ends_with(key)) {
+        Some((_, value)) => {
+            let end = line.rfind(close).expect("the value has an end");
+            let start = line[..end].rfind(open).expect("the value has a start");
+            format!("{}{value}{}\n", &line[..=start], &line[end..])
+        }
+        None => format!("{line}\n"),
+    };
+    text.lines().map(fill).collect()
+}
+
+#[test]
+fn alerts_and_health_checks_follow_the_table_of_conditions() {
+    let types = |alert| {
+        let rows = TYPES.iter().filter(|it| it.alert == Some(alert));
+        rows.map(|it| it.name).collect::<Vec<_>>().join("|")
+    };
+    let rules = "charts/klamm-operator/rules/operator.yaml";
+    let values = [
+        ("# generated: critical conditions", types(CRITICAL_ALERT)),
+        ("# generated: other conditions", types(WARNING_ALERT)),
+    ];
+    check_file(rules, &with_values(rules, ['"', '"'], &values));
+    let directory =
+        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../charts/klamm-operator/rules");
+    let files = std::fs::read_dir(directory).unwrap().map(|it| it.unwrap().path());
+    let all_rules: String = files.map(|it| std::fs::read_to_string(it).unwrap()).collect();
+    for alert in TYPES.iter().filter_map(|it| it.alert) {
+        assert!(all_rules.contains(&format!("- alert: {alert}\n")), "{alert} does not exist");
+    }
+    let problems = |degrades: bool| {
+        let rows = TYPES.iter().filter(|it| !it.is_standard() && it.severity >= Severity::Warning);
+        let rows =
+            rows.filter(|it| degrades == (it.severity == Severity::Critical && !it.is_event()));
+        rows.map(|it| format!("{} = \"{:?}\"", it.name, it.problem)).collect::<Vec<_>>().join(", ")
+    };
+    let health = "manifests/argocd-health.yaml";
+    let values =
+        [("-- generated: critical", problems(true)), ("-- generated: warnings", problems(false))];
+    check_file(health, &with_values(health, ['{', '}'], &values));
 }
 
 /// kstatus, which Helm and Flux use, reports a resource as in progress while its generations differ.

@@ -1,4 +1,4 @@
-# Good and bad objects: `spec` (and `old_spec`, the spec that it replaces), and the fields that have `errors`.
+# Good and bad objects: `spec` (and `old_spec` and `old_status`, which it replaces), and the fields that have `errors`.
 #
 # tests/agreement.rs sends each through validate() and through the CRD's schema and CEL. A suite with a
 # real API server can send the same.
@@ -276,7 +276,6 @@
   kind: Cluster
   old_spec: {replicas: 3, storage: {size: 10Gi}}
   spec: {storage: {size: 10Gi}, nodePools: [{name: a, replicas: 3, firstId: 0}]}
-  errors: [spec.nodePools]
 - case: pools without a voter
   kind: Cluster
   spec: {storage: {size: 10Gi}, nodePools: [{name: a, replicas: 3, firstId: 0, roles: Broker}]}
@@ -289,7 +288,6 @@
   kind: Cluster
   old_spec: {storage: {size: 10Gi}}
   spec: {storage: {size: 10Gi, storageClassName: fast}}
-  errors: [spec.storage.storageClassName]
 - case: a port that is Klamm's
   kind: Cluster
   spec: {storage: {size: 10Gi}, listeners: [{name: client, port: 9644}]}
@@ -341,7 +339,6 @@
   kind: Cluster
   old_spec: {storage: {size: 1Gi}}
   spec: {storage: {size: 1G}}
-  errors: [spec.storage.size]
 - case: a setting that follows from the Cluster
   kind: Cluster
   spec: {storage: {size: 10Gi}, config: {node.id: "7"}}
@@ -714,12 +711,10 @@
   kind: Cluster
   old_spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {size: 2Gi}}]}
   spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {}}]}
-  errors: [spec.nodePools]
 - case: another class for a pool
   kind: Cluster
   old_spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {}}]}
   spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {storageClassName: b}}]}
-  errors: [spec.nodePools]
 - case: storage that becomes ephemeral and hibernates
   kind: Cluster
   old_spec: {storage: {size: 1Gi}}
@@ -859,3 +854,134 @@
   kind: Cluster
   spec: {storage: {size: 1Gi}, deletedTopicRetention: 1d, config: {klamm.deleted.topic.retention.ms: "1"}}
   errors: [spec.deletedTopicRetention]
+# --- A value is fixed once it has taken effect
+- case: a bucket that is not in use is corrected
+  kind: Cluster
+  old_spec: &misspelt {storage: {size: 10Gi}, tieredStorage: {bucket: "s3://ordres"}}
+  old_status: {clusterId: a, bucket: {url: "s3://ordres", inUse: false}}
+  spec: &corrected {storage: {size: 10Gi}, tieredStorage: {bucket: "s3://orders"}}
+- case: a bucket that is in use is not
+  kind: Cluster
+  old_spec: *misspelt
+  old_status: {clusterId: a, bucket: {url: "s3://ordres", inUse: true}}
+  spec: *corrected
+  errors: [spec.tieredStorage]
+- case: a refused change of the bucket is reverted
+  kind: Cluster
+  old_spec: *misspelt
+  old_status: {clusterId: a, bucket: {url: "s3://orders", inUse: true}}
+  spec: *corrected
+- case: the bucket of a Cluster that never ran
+  kind: Cluster
+  old_spec: *misspelt
+  old_status: {}
+  spec: {storage: {size: 10Gi}}
+- case: a pool without pods gets another first id
+  kind: Cluster
+  old_spec: {storage: {size: 10Gi}, nodePools: [{name: a, replicas: 3, firstId: 0}]}
+  old_status: {clusterId: a, brokers: [{id: 0, state: Ready, pod: orders-0}]}
+  spec: {storage: {size: 10Gi}, nodePools: [{name: a, replicas: 3, firstId: 100}]}
+- case: partitions that were never added are taken back
+  kind: Topic
+  old_spec: {clusterRef: {name: demo}, partitions: 120}
+  old_status: {topicId: a, partitions: 6}
+  spec: {clusterRef: {name: demo}, partitions: 12}
+- case: a spec with too few partitions can still be edited
+  kind: Topic
+  old_spec: {clusterRef: {name: demo}, partitions: 3}
+  old_status: {topicId: a, partitions: 6}
+  spec: {clusterRef: {name: demo}, partitions: 3, paused: true}
+- case: a Topic without a topic is corrected
+  kind: Topic
+  old_spec: {clusterRef: {name: dmeo}, topicName: ordres, partitions: 6}
+  old_status: {}
+  spec: {clusterRef: {name: demo, namespace: other}, partitions: 3}
+- case: a Topic spells out its defaults
+  kind: Topic
+  old_spec: {clusterRef: {name: demo}}
+  spec: {clusterRef: {name: demo, namespace: shop}, topicName: orders, deletionProtection: Inherit}
+- case: a group that does not exist is corrected
+  kind: ConsumerGroup
+  old_spec: {clusterRef: {name: demo}, groupId: billlng}
+  old_status: {state: NotFound}
+  spec: {clusterRef: {name: demo}, groupId: billing}
+- case: a Connect spells out its group
+  kind: Connect
+  old_spec: {clusterRef: {name: a}}
+  spec: {clusterRef: {name: a}, groupId: shop.orders}
+- case: its Cluster was in another namespace
+  kind: ConsumerGroup
+  old_spec: {clusterRef: {name: a, namespace: other}}
+  spec: {clusterRef: {name: a}}
+  errors: [spec.clusterRef]
+- case: its Cluster was in another namespace
+  kind: User
+  old_spec: {clusterRef: {name: a, namespace: other}, authentication: {type: SCRAM}}
+  spec: {clusterRef: {name: a}, authentication: {type: SCRAM}}
+  errors: [spec.clusterRef]
+- case: its Cluster was in another namespace
+  kind: Schema
+  old_spec: {clusterRef: {name: a, namespace: other}, schema: '"int"'}
+  spec: {clusterRef: {name: a}, schema: '"int"'}
+  errors: [spec.clusterRef]
+- case: its Cluster was in another namespace
+  kind: Mirror
+  old_spec: {clusterRef: {name: a, namespace: other}, source: {bootstrap: "b:9092"}, topics: [c], state: Mirroring}
+  spec: {clusterRef: {name: a}, source: {bootstrap: "b:9092"}, topics: [c], state: Mirroring}
+  errors: [spec.clusterRef]
+- case: its Cluster was in another namespace
+  kind: Connect
+  old_spec: {clusterRef: {name: a, namespace: other}}
+  spec: {clusterRef: {name: a}}
+  errors: [spec.clusterRef]
+# --- Other spellings
+- case: Kafka's spellings
+  kind: Topic
+  spec: {clusterRef: {name: demo}, retention: {time: -1, bytes: "-1"}, compression: zstd, cleanupPolicy: Compact}
+- case: a retention without a unit
+  kind: Topic
+  spec: {clusterRef: {name: demo}, retention: {time: 7, bytes: -2}}
+  errors: [spec.retention.time, spec.retention.bytes]
+- case: a cleanup policy in two places
+  kind: Topic
+  spec: {clusterRef: {name: demo}, cleanupPolicy: Compact, config: {cleanup.policy: delete}}
+  errors: [spec.cleanupPolicy]
+- case: a protection in quotes
+  kind: Topic
+  spec: {clusterRef: {name: demo}, deletionProtection: "true"}
+  errors: [spec.deletionProtection]
+- case: two spellings that disagree
+  kind: User
+  spec: {clusterRef: {name: demo}, authentication: {type: SCRAM}, existing: Fail, adoptExisting: true}
+  errors: [spec.existing]
+- case: two spellings that disagree
+  kind: Mirror
+  spec: {clusterRef: {name: a}, source: {bootstrap: "b:9092"}, topics: [c], existing: Fail, adoptExisting: true}
+  errors: [spec.existing]
+- case: two spellings that disagree
+  kind: ConsumerGroup
+  spec: {clusterRef: {name: a}, queue: {topics: [jobs], paused: true, suspended: false}}
+  errors: [spec.queue.paused]
+# --- ServiceAccounts
+- case: a listener for pods
+  kind: Cluster
+  spec:
+    storage: {size: 1Gi}
+    listeners: [{name: pods, port: 9093, tls: true, authentication: {type: ServiceAccount, audience: klamm.demo}}]
+- case: a listener for pods without an audience
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, listeners: [{name: pods, port: 9093, tls: true, authentication: {type: ServiceAccount}}]}
+  errors: [spec.listeners]
+- case: a ServiceAccount with a user name
+  kind: User
+  spec: {clusterRef: {name: demo}, username: a, authentication: {type: ServiceAccount}}
+  errors: [spec.authentication.type]
+- case: a ServiceAccount for a password
+  kind: User
+  spec: {clusterRef: {name: demo}, authentication: {type: SCRAM, serviceAccountName: a}}
+  errors: [spec.authentication.serviceAccountName]
+- case: another ServiceAccount
+  kind: User
+  old_spec: {clusterRef: {name: demo}, authentication: {type: ServiceAccount}}
+  spec: {clusterRef: {name: demo}, authentication: {type: ServiceAccount, serviceAccountName: a}}
+  errors: [spec.authentication.serviceAccountName]

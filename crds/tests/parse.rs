@@ -139,7 +139,7 @@ fn out_of_range_value_reports_the_valid_range() {
     check(
         &topic("  compression: zstandard\n"),
         &expect![[
-            r#"orders.yaml:8:3: Topic orders: spec.compression: unknown value: "zstandard"; hint: one of Producer, Uncompressed, Gzip, Snappy, Lz4, Zstd"#
+            r#"orders.yaml:8:3: Topic orders: spec.compression: unknown value: "zstandard"; hint: one of Producer, Uncompressed, Gzip, Snappy, Lz4, Zstd, producer, uncompressed, gzip, snappy, lz4, zstd"#
         ]],
     );
     check(

@@ -54,6 +54,8 @@ fn argo_cd_reads_the_conditions() -> Result<()> {
         (1, "True", "Available", "Secured", "Progressing"),
         (2, "True", "Rolling", "Reconciling", "Progressing"),
         (2, "False", "PodRejected", "Stalled", "Degraded"),
+        (2, "True", "Created", "RecordsKept", "Degraded"),
+        (2, "True", "InSync", "ConfigLeftover", "Healthy"),
         (2, "False", "Hibernated", "Secured", "Suspended"),
     ] {
         let status = format!(

@@ -241,7 +241,9 @@ spec:
                 type: object
               config:
                 additionalProperties:
+                  maxItems: 0
                   maxLength: 4096
+                  maxProperties: 0
                   x-kubernetes-preserve-unknown-fields: true
                 description: |-
                   Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings,
@@ -592,6 +594,14 @@ spec:
                     authentication:
                       description: How clients authenticate. If omitted, every client is `User:ANONYMOUS`.
                       properties:
+                        audience:
+                          description: |-
+                            The audience of the pods' projected tokens. Required for `ServiceAccount`. Choose one for each
+                            Cluster, and never that of the API server.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-zA-Z0-9._:/-]+$
+                          type: string
                         oauth:
                           description: Token validation. Required for `OAuth`.
                           properties:
@@ -629,11 +639,13 @@ spec:
                         type:
                           description: |-
                             `SCRAM`: passwords, with SCRAM-SHA-512, SCRAM-SHA-256 and, over TLS, PLAIN. `TLS`:
-                            certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER.
+                            certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER. `ServiceAccount`:
+                            tokens of this Kubernetes cluster's ServiceAccounts that a User names, with OAUTHBEARER.
                           enum:
                           - SCRAM
                           - TLS
                           - OAuth
+                          - ServiceAccount
                           type: string
                       required:
                       - type
@@ -835,9 +847,9 @@ spec:
                     type: array
                 type: object
               nodePools:
-                description: >-
-                  Groups of nodes, each with its own size, roles and pod template. Replaces
-                  `replicas`.
+                description: |-
+                  Groups of nodes, each with its own size, roles and pod template. Replaces `replicas`: existing
+                  brokers are drained into the pools, whose `firstId`s must then be at least 100.
                 items:
                   description: A group of identically configured nodes.
                   properties:
@@ -893,14 +905,14 @@ spec:
                       description: Overrides the Cluster's `storage` for this pool.
                       properties:
                         size:
-                          description: Storage size per node. Can be increased but not decreased.
+                          description: Storage size per node. Volumes grow with it, but never shrink.
                           maxLength: 24
                           maximum: 999999999999999
                           minimum: 0
                           pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                           x-kubernetes-int-or-string: true
                         storageClassName:
-                          description: StorageClass of the volumes. Immutable.
+                          description: StorageClass of the volumes. Changing it replaces them one at a time.
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -1306,16 +1318,18 @@ spec:
                     - Delete
                     type: string
                   size:
-                    description: Storage size per broker, for example `10Gi`. Can be increased but not decreased.
+                    description: >-
+                      Storage size per broker, for example `10Gi`. Volumes grow with it, but never
+                      shrink.
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   storageClassName:
-                    description: >-
-                      StorageClass of the volumes. Immutable. If omitted, the default StorageClass is
-                      used.
+                    description: |-
+                      StorageClass of the volumes. Changing it replaces them one at a time. If omitted, new volumes get the
+                      default StorageClass.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1500,8 +1514,8 @@ spec:
                 type: object
               tieredStorage:
                 description: >-
-                  Object storage for the closed segments of tiered topics. Cannot be removed once
-                  set.
+                  Object storage for the closed segments of tiered topics. Cannot be removed or
+                  change its bucket while that is in use.
                 properties:
                   bucket:
                     description: |-
@@ -1606,9 +1620,6 @@ spec:
             - storage
             type: object
             x-kubernetes-validations:
-            - fieldPath: .tieredStorage
-              message: "cannot be removed or change its bucket: tiered data would become unreadable; hint: add a second Cluster and copy the topics to it"
-              rule: "!has(oldSelf.tieredStorage) || (has(self.tieredStorage) && self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)"
             - fieldPath: .tieredStorage.bucket
               message: must start with s3:// if encryption, kmsKeyId or storageClass is set
               rule: "!has(self.tieredStorage) || self.tieredStorage.bucket.startsWith('s3://') || !(has(self.tieredStorage.encryption) || has(self.tieredStorage.kmsKeyId) || has(self.tieredStorage.storageClass))"
@@ -1641,12 +1652,6 @@ spec:
                 (self.bootstrap.fromBucket.clusterId == oldSelf.bootstrap.fromBucket.clusterId &&
                 (has(self.bootstrap.fromBucket.mode) && self.bootstrap.fromBucket.mode == 'ReadOnly') ==
                 (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))))
-            - fieldPath: .storage.storageClassName
-              message: "is immutable; hint: add a second Cluster and copy the topics to it"
-              rule: >-
-                has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) &&
-                (!has(self.storage.storageClassName) || self.storage.storageClassName ==
-                oldSelf.storage.storageClassName)
             - fieldPath: .replicas
               message: "cannot be combined with nodePools; hint: set replicas in each pool"
               rule: "!has(self.replicas) || !has(self.nodePools) || size(self.nodePools) == 0"
@@ -1657,19 +1662,8 @@ spec:
               message: "ordinals.start plus replicas must not exceed 100, or node ids could overlap between pools; hint: add a second pool"
               rule: "!has(self.nodePools) || self.nodePools.all(pool, !has(pool.ordinals) || pool.ordinals.start + pool.replicas <= 100)"
             - fieldPath: .nodePools
-              message: "cannot be introduced or removed after creation; hint: add a second Cluster and copy the topics to it"
-              rule: >-
-                (has(self.nodePools) && size(self.nodePools) > 0) == (has(oldSelf.nodePools) &&
-                size(oldSelf.nodePools) > 0)
-            - fieldPath: .nodePools
               message: firstId values must be at least 100 apart
               rule: "!has(self.nodePools) || self.nodePools.all(one, self.nodePools.all(other, one.name == other.name || one.firstId + 100 <= other.firstId || other.firstId + 100 <= one.firstId))"
-            - fieldPath: .nodePools
-              message: "firstId is immutable; hint: add a second pool"
-              rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || new.firstId == old.firstId))"
-            - fieldPath: .nodePools
-              message: "roles is immutable; hint: add a second pool"
-              rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || ((has(new.roles) && new.roles == 'Broker') == (has(old.roles) && old.roles == 'Broker') && (has(new.roles) && new.roles == 'Controller') == (has(old.roles) && old.roles == 'Controller'))))"
             - fieldPath: .nodePools
               message: "must include a pool of controllers; hint: roles: Combined or Controller"
               rule: "!has(self.nodePools) || size(self.nodePools) == 0 || self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Broker')"
@@ -1686,11 +1680,14 @@ spec:
               message: "requires from: Names"
               rule: "!has(self.allowedNamespaces) || !has(self.allowedNamespaces.names) || size(self.allowedNamespaces.names) == 0 || self.allowedNamespaces.from == 'Names'"
             - fieldPath: .listeners
-              message: "need tls: true for certificateSecretName and for TLS or OAuth authentication"
+              message: "need tls: true for certificateSecretName and for TLS, OAuth or ServiceAccount authentication"
               rule: "!has(self.listeners) || self.listeners.all(it, (has(it.tls) && it.tls) || (!has(it.certificateSecretName) && (!has(it.authentication) || it.authentication.type == 'SCRAM')))"
             - fieldPath: .listeners
               message: must have authentication.oauth if, and only if, the type is OAuth
               rule: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || has(it.authentication.oauth) == (it.authentication.type == 'OAuth'))"
+            - fieldPath: .listeners
+              message: must have authentication.audience if, and only if, the type is ServiceAccount
+              rule: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || has(it.authentication.audience) == (it.authentication.type == 'ServiceAccount'))"
             - fieldPath: .authorization
               message: "requires security.internal: MutualTLS, because the internal listener bypasses ACLs"
               rule: "!has(self.authorization) || !has(self.security) || !has(self.security.internal) || self.security.internal == 'MutualTLS'"
@@ -1726,8 +1723,8 @@ spec:
               rule: "!has(self.schemaRegistry) || !has(self.listeners) || self.listeners.all(it, it.port != 8081)"
             - fieldPath: .console
               message: >-
-                needs a listener in listeners that does not use client certificates, and for
-                oidc one with OAuth
+                needs a listener in listeners that does not use client certificates or
+                ServiceAccounts, and for oidc one with OAuth
               rule: "!has(self.console) || (has(self.listeners) && size(self.listeners) > 0 ? self.listeners.exists(it, (!has(self.console.listener) || it.name == self.console.listener) && (has(it.authentication) ? it.authentication.type == 'OAuth' || (it.authentication.type == 'SCRAM' && !has(self.console.oidc)) : !has(self.console.oidc))) : !has(self.console.listener) && !has(self.console.oidc))"
           status:
             default:
@@ -1769,6 +1766,22 @@ spec:
                 x-kubernetes-list-map-keys:
                 - id
                 x-kubernetes-list-type: map
+              bucket:
+                description: The bucket that the brokers are configured with.
+                properties:
+                  inUse:
+                    description: >-
+                      Whether the brokers have stored anything in it. Until then, it can be changed
+                      or removed.
+                    type: boolean
+                  url:
+                    description: The value of `tieredStorage.bucket` that is in effect.
+                    maxLength: 1024
+                    type: string
+                required:
+                - inUse
+                - url
+                type: object
               clusterId:
                 description: >-
                   The cluster id. Once it is set, brokers with empty disks do not form a new
@@ -1817,7 +1830,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 16
+                maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -1962,6 +1975,13 @@ spec:
         - spec
         title: Cluster
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.tieredStorage
+          message: "cannot be removed or change its bucket while that is in use: tiered data would become unreadable; hint: add a second Cluster and copy the topics to it"
+          rule: "!has(oldSelf.spec.tieredStorage) || (has(self.spec.tieredStorage) && self.spec.tieredStorage.bucket == oldSelf.spec.tieredStorage.bucket) || !has(oldSelf.status) || !has(oldSelf.status.clusterId) || (has(oldSelf.status.bucket) && (!oldSelf.status.bucket.inUse || (has(self.spec.tieredStorage) && self.spec.tieredStorage.bucket == oldSelf.status.bucket.url)))"
+        - fieldPath: .spec.nodePools
+          message: "firstId and roles are immutable once a pool has pods; hint: add a second pool"
+          rule: "!has(self.spec.nodePools) || !has(oldSelf.spec.nodePools) || !has(oldSelf.status) || !has(oldSelf.status.brokers) || oldSelf.spec.nodePools.all(old, self.spec.nodePools.all(new, new.name != old.name || (new.firstId == old.firstId && (has(new.roles) ? new.roles : 'Combined') == (has(old.roles) ? old.roles : 'Combined'))) || !oldSelf.status.brokers.exists(it, has(it.pod) && it.id >= old.firstId && it.id < old.firstId + 100))"
     served: true
     storage: true
     subresources:

@@ -87,9 +87,13 @@ spec:
               deletionProtection:
                 description: |-
                   If true, the API server rejects deletion of this resource, and the operator never deletes
-                  the group. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+                  the group. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
                   but a protected Cluster keeps the group. False lifts the Cluster's protection.
-                type: boolean
+                enum:
+                - true
+                - false
+                - Inherit
+                x-kubernetes-preserve-unknown-fields: true
               groupId:
                 description: The Kafka group id. Defaults to the resource's name. Immutable.
                 maxLength: 255
@@ -158,6 +162,9 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  paused:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
                   retry:
                     description: The wait between delivery attempts. By default, there is none.
                     properties:
@@ -185,7 +192,7 @@ spec:
                     - Latest
                     type: string
                   suspended:
-                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    description: An older name of `paused`.
                     type: boolean
                   topics:
                     description: |-
@@ -271,8 +278,8 @@ spec:
                     type: object
                   token:
                     description: |-
-                      An arbitrary string that identifies the reset. Each token runs exactly once. Changing any
-                      other field of the reset requires a new token.
+                      An arbitrary string that identifies the reset. A token runs at most once, even on a standby or in
+                      a recreated resource. Changing any other field of the reset requires a new token.
                     maxLength: 64
                     minLength: 1
                     type: string
@@ -324,14 +331,9 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second ConsumerGroup for the other Cluster"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .groupId
-              message: "is immutable; hint: add a second ConsumerGroup"
-              rule: >-
-                has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) ||
-                self.groupId == oldSelf.groupId)
+            - fieldPath: .queue.paused
+              message: "contradicts suspended; hint: remove suspended"
+              rule: "!has(self.queue) || !has(self.queue.paused) || !has(self.queue.suspended) || self.queue.paused == self.queue.suspended"
             - fieldPath: .reset
               message: "cannot be changed without a new token; hint: give reset.token a new value"
               rule: "!has(self.reset) || !has(oldSelf.reset) || self.reset == oldSelf.reset || self.reset.token != oldSelf.reset.token"
@@ -610,6 +612,9 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  paused:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
                   retry:
                     description: The wait between delivery attempts. By default, there is none.
                     properties:
@@ -637,7 +642,7 @@ spec:
                     - Latest
                     type: string
                   suspended:
-                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    description: An older name of `paused`.
                     type: boolean
                   topics:
                     description: |-
@@ -714,6 +719,13 @@ spec:
         - spec
         title: ConsumerGroup
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the group exists; hint: add a second ConsumerGroup for the other Cluster"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state != 'NotFound') || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.groupId
+          message: "is immutable once the group exists; hint: add a second ConsumerGroup"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state != 'NotFound') || ((has(self.spec.groupId) ? self.spec.groupId : self.metadata.name) == (has(oldSelf.spec.groupId) ? oldSelf.spec.groupId : self.metadata.name))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

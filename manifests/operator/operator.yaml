@@ -69,6 +69,10 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get]
+  # To check that a StorageClass exists before a volume is replaced with one of it.
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [get]
   # To give the volumes of a protected Cluster the reclaim policy Retain.
   - apiGroups: [""]
     resources: [persistentvolumes]

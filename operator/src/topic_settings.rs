@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crds::TopicSpec;
-use crds::topic::{Compression, Durability, TopicReason};
+use crds::topic::{CleanupPolicy, Compression, Durability, TopicReason};
+use crds::{Quantity, Span, TopicSpec};
 
 /// A part of the spec that cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,7 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
     // All fields are listed, so that the compiler asks whether a new one is a setting.
     let TopicSpec {
         retention,
+        cleanup_policy,
         tiering,
         min_in_sync_replicas,
         max_message_bytes,
@@ -43,18 +44,28 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
         deletion_policy: _,
         deletion_protection: _,
         existing: _,
+        undelete: _,
         paused: _,
     } = spec;
     let mut settings = config.clone();
     let mut set = |key: &str, value: String| settings.insert(key.to_owned(), value);
     let retention = retention.clone().unwrap_or_default();
     if let Some(time) = &retention.time {
-        let ms = time.millis().map_err(|e| invalid("spec.retention.time", &e))?;
+        let ms = time.to_setting(Span::millis).map_err(|e| invalid("spec.retention.time", &e))?;
         set("retention.ms", ms.to_string());
     }
     if let Some(bytes) = &retention.bytes {
-        let bytes = bytes.bytes().map_err(|e| invalid("spec.retention.bytes", &e))?;
+        let bytes =
+            bytes.to_setting(Quantity::bytes).map_err(|e| invalid("spec.retention.bytes", &e))?;
         set("retention.bytes", bytes.to_string());
+    }
+    if let Some(policy) = cleanup_policy {
+        let name = match policy {
+            CleanupPolicy::Delete => "delete",
+            CleanupPolicy::Compact => "compact",
+            CleanupPolicy::CompactAndDelete => "compact,delete",
+        };
+        set("cleanup.policy", name.to_owned());
     }
     if let Some(tiering) = tiering {
         set("remote.storage.enable", tiering.enabled.to_string());

@@ -448,7 +448,10 @@ fn queue_is_created_before_its_reset_and_its_settings_are_removed_with_it() {
                 system.apply(&group(reset));
             }
             system.settle(now).await;
-            assert!(settings().await.is_empty());
+            assert_eq!(
+                settings().await,
+                [("klamm.reset.tokens".into(), "a=Complete".into())].into()
+            );
         }
     });
 }

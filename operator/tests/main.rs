@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod groups;
+mod reverts;
 mod system;
 mod tenancy;
 mod topics;

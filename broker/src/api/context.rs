@@ -148,7 +148,7 @@ impl ConnectionContext {
         message: &[u8],
     ) -> Result<(String, i64), (wire::ErrorCode, auth::Error)> {
         let node = &self.shard.replicas.node;
-        let image = node.lifecycle.is_serving().then(|| node.state().image.security().clone());
+        let image = node.lifecycle.is_serving().then(|| node.state().image.clone());
         self.session.authenticate(&node.security, image.as_ref(), message).await
     }
 

@@ -4,7 +4,7 @@
 use auth::Error;
 use auth::sasl::Mechanism;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use engine::security::SecurityImage;
+use engine::metadata::Image;
 
 use super::{Sasl, Security, Session};
 
@@ -13,7 +13,7 @@ impl Session {
     pub(crate) async fn authenticate_http(
         &self,
         security: &Security,
-        image: Option<&SecurityImage>,
+        image: Option<&Image>,
         header: &str,
     ) -> Result<(), Error> {
         let (scheme, credentials) = header.split_once(' ').unwrap_or_default();

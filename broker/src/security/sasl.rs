@@ -8,8 +8,8 @@ use auth::Error;
 use auth::sasl::oauth::Token;
 use auth::sasl::scram::{self, Challenge, ClientFirst, Hash, Verifier};
 use auth::sasl::{Mechanism, invalid_credentials, parse_plain};
-use engine::metadata::NAME_BYTES_MAX;
-use engine::security::{Credential, CredentialKey, SecurityImage};
+use engine::metadata::{Image, NAME_BYTES_MAX};
+use engine::security::{Credential, CredentialKey};
 use wire::ErrorCode;
 use world::Pool;
 use world::tasks::blocking;
@@ -64,7 +64,7 @@ impl Session {
     pub(crate) async fn authenticate(
         &self,
         security: &Security,
-        image: Option<&SecurityImage>,
+        image: Option<&Image>,
         message: &[u8],
     ) -> Result<Step, (ErrorCode, Error)> {
         if matches!(*self.sasl.borrow(), Sasl::Idle) {
@@ -95,7 +95,7 @@ impl Session {
 struct Attempt<'a> {
     session: &'a Session,
     security: &'a Security,
-    image: Option<&'a SecurityImage>,
+    image: Option<&'a Image>,
     /// The name that the client claims.
     user: Option<String>,
     /// Whether a failure is the client's fault.
@@ -142,12 +142,25 @@ impl Attempt<'_> {
                 let keys = keys.ok_or_else(|| Error::new("the signing keys are unavailable"))?;
                 let (user, valid_ms) =
                     oauth.expected.verify(&token, &keys, world.clock.wall_ms())?;
+                self.check_declared(&user)?;
                 Ok((String::new(), self.complete(&user, None, Some(valid_ms))?))
             }
             Sasl::Idle | Sasl::Failed | Sasl::Unavailable => {
                 Err(Error::new("an earlier step failed"))
             }
         }
+    }
+
+    fn check_declared(&mut self, user: &str) -> Result<(), Error> {
+        if !self.session.listener.settings.config.requires_declared_user {
+            return Ok(());
+        }
+        self.is_client_at_fault = self.image.is_some();
+        let image = self.image.ok_or_else(|| Error::new("the broker is starting"))?;
+        if self.session.is_undeclared(user, image) {
+            return Err(Error::new(format!("no User resource declares {user:?}")));
+        }
+        Ok(())
     }
 
     /// Returns the password verifier of a static or stored user, or a decoy for an unknown user.
@@ -176,7 +189,7 @@ impl Attempt<'_> {
         });
         for &hash in &hashes {
             let key = (user.into(), hash as i8);
-            if let Some(stored) = image.credentials.get(&key) {
+            if let Some(stored) = image.security().credentials.get(&key) {
                 let Credential { salt, iterations, stored_key, server_key } =
                     Credential::clone(stored);
                 let verifier = Verifier {
@@ -206,9 +219,10 @@ impl Attempt<'_> {
         if session.is_logged_in() && session.identity().user() != user {
             return Err(Error::new("re-authentication cannot change the user"));
         }
+        session.has_token.set(valid_ms.is_some());
         session.credential.replace(stored);
         // The credential may have changed since the challenge.
-        if image.is_some_and(|image| session.is_revoked(image)) {
+        if image.is_some_and(|image| session.has_stale_credential(image)) {
             return Err(invalid_credentials());
         }
         let configured = Some(session.listener.settings.config.max_reauth_ms).filter(|ms| *ms > 0);

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use auth::UserName;
 use bytes::Bytes;
-use engine::security::{Credential, CredentialKey, SecurityImage};
+use engine::metadata::Image;
+use engine::security::{Credential, CredentialKey};
 use wire::embedded::DefaultPrincipalData;
+use wire::ownership::{Object, ObjectKind};
 use wire::{Message, Tag};
 
 use super::{Listener, Sasl};
@@ -102,6 +104,8 @@ pub(crate) struct Session {
     pub(super) identity: RefCell<Option<Identity>>,
     /// When the client must have re-authenticated.
     pub(super) expires_at: Cell<Option<Duration>>,
+    /// Whether the client logged in with a token.
+    pub(super) has_token: Cell<bool>,
     /// The stored credential that the client logged in with.
     pub(super) credential: RefCell<Option<(CredentialKey, Arc<Credential>)>>,
 }
@@ -117,6 +121,7 @@ impl Session {
             identity: RefCell::default(),
             expires_at: Cell::default(),
             is_altering_credentials: Cell::new(false),
+            has_token: Cell::new(false),
             credential: RefCell::default(),
         }
     }
@@ -147,11 +152,24 @@ impl Session {
         self.identity.borrow().clone().unwrap_or_else(anonymous)
     }
 
-    /// Whether its stored credential was changed or deleted since the login.
-    pub(crate) fn is_revoked(&self, image: &SecurityImage) -> bool {
+    /// Whether the listener refuses this user's token, because no resource declares the user.
+    pub(super) fn is_undeclared(&self, user: &str, image: &Image) -> bool {
+        let owner = || image.ownership(&Object::new(ObjectKind::User, user));
+        self.listener.settings.config.requires_declared_user
+            && owner().is_none_or(|it| it.is_orphaned)
+    }
+
+    /// Whether its stored credential was changed or deleted since the login, or its user's resource.
+    pub(crate) fn is_revoked(&self, image: &Image) -> bool {
+        let has_token = self.has_token.get();
+        (has_token && self.is_undeclared(self.identity().user(), image))
+            || self.has_stale_credential(image)
+    }
+
+    pub(super) fn has_stale_credential(&self, image: &Image) -> bool {
         self.credential
             .borrow()
             .as_ref()
-            .is_some_and(|(key, used)| image.credentials.get(key) != Some(used))
+            .is_some_and(|(key, used)| image.security().credentials.get(key) != Some(used))
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use auth::tls::{Peer, ReadAhead};
 use bytes::{Bytes, BytesMut};
+use engine::metadata::Image;
 use engine::metadata::NAME_BYTES_MAX;
-use engine::security::SecurityImage;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use wire::ApiKey;
 use wire::frame::RequestHead;
@@ -201,7 +201,7 @@ pub(super) async fn revocation(
     let (mut changes, plaintext_until) = (security.changes(), clock.tick() + PLAINTEXT_AGE_MAX);
     let reason = loop {
         let stage = *changes.borrow_and_update();
-        if session.is_revoked(node.state().image.security()) {
+        if session.is_revoked(&node.state().image) {
             if session.is_altering_credentials.get() {
                 session.expire();
                 clock.sleep(RESPONSE_GRACE).await;
@@ -233,21 +233,25 @@ pub(super) async fn revocation(
     CloseReason::Unauthenticated
 }
 
-/// Rechecks open connections whenever stored credentials change.
+/// Rechecks open connections whenever stored credentials or declared users change.
 pub(super) fn watch_credentials(node: &Node) {
     if !node.security.listeners.iter().any(|it| it.settings.protocol.sasl) {
         return;
     }
     let context = (Arc::clone(&node.security), node.states());
     node.supervisor.spawn_restarting("credential-changes", context, async |(security, states)| {
-        let mut previous = SecurityImage::default();
+        let needs_owners =
+            security.listeners.iter().any(|it| it.settings.config.requires_declared_user);
+        let mut previous = Image::default();
         loop {
-            let current = states.borrow_and_update().image.security().clone();
-            if !Arc::ptr_eq(&previous.credentials, &current.credentials) {
-                security.warn_about_hidden_credentials(&previous, &current);
-                previous = current;
+            let current = states.borrow_and_update().image.clone();
+            if !Arc::ptr_eq(&previous.security().credentials, &current.security().credentials) {
+                security.warn_about_hidden_credentials(previous.security(), current.security());
+                security.recheck_connections();
+            } else if needs_owners && !current.has_same_owners(&previous) {
                 security.recheck_connections();
             }
+            previous = current;
             if states.changed().await.is_err() {
                 return;
             }

@@ -299,7 +299,7 @@ impl Connection {
         if self.authorization.take().as_ref() != Some(header)
             || session.has_expired(node.now().tick)
         {
-            let image = node.lifecycle.is_serving().then(|| node.state().image.security().clone());
+            let image = node.lifecycle.is_serving().then(|| node.state().image.clone());
             let result = session
                 .authenticate_http(
                     &node.security,

@@ -148,15 +148,6 @@ spec:
             - class
             - connectRef
             type: object
-            x-kubernetes-validations:
-            - fieldPath: .connectRef
-              message: "is immutable, because the offsets stay with the Connect; hint: create a new Connector"
-              rule: self.connectRef == oldSelf.connectRef
-            - fieldPath: .connectorName
-              message: "is immutable, because the offsets are stored under it; hint: create a new Connector"
-              rule: >-
-                has(self.connectorName) == has(oldSelf.connectorName) &&
-                (!has(self.connectorName) || self.connectorName == oldSelf.connectorName)
           status:
             default:
               observedGeneration: -1
@@ -357,6 +348,13 @@ spec:
         - spec
         title: Connector
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.connectorName
+          message: "is immutable once the connector has run, because the offsets are stored under it; hint: create a new Connector"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.type)) || ((has(self.spec.connectorName) ? self.spec.connectorName : self.metadata.name) == (has(oldSelf.spec.connectorName) ? oldSelf.spec.connectorName : self.metadata.name))"
+        - fieldPath: .spec.connectRef
+          message: "is immutable once the connector has run, because the offsets stay with the Connect; hint: create a new Connector"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.type)) || (self.spec.connectRef == oldSelf.spec.connectRef)"
     selectableFields:
     - jsonPath: .spec.connectRef.name
     served: true

@@ -515,19 +515,6 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: create a new Connect"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .groupId
-              message: is immutable, because connectors would lose their offsets
-              rule: >-
-                has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) ||
-                self.groupId == oldSelf.groupId)
-            - fieldPath: .storageTopics
-              message: is immutable, because connectors would lose their offsets
-              rule: >-
-                has(self.storageTopics) == has(oldSelf.storageTopics) &&
-                (!has(self.storageTopics) || self.storageTopics == oldSelf.storageTopics)
             - fieldPath: .plugins
               message: take either an image or a volume
               rule: "!has(self.plugins) || self.plugins.all(it, !has(it.image) || !has(it.volume))"
@@ -628,6 +615,20 @@ spec:
         - spec
         title: Connect
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the workers have a group; hint: create a new Connect"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.groupId)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.groupId
+          message: >-
+            is immutable once the workers have a group, because connectors would lose their
+            offsets
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.groupId)) || ((has(self.spec.groupId) ? self.spec.groupId : '') == (has(oldSelf.spec.groupId) ? oldSelf.spec.groupId : '') || (has(self.spec.groupId) && self.spec.groupId == oldSelf.status.groupId))"
+        - fieldPath: .spec.storageTopics
+          message: >-
+            is immutable once the workers have a group, because connectors would lose their
+            offsets
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.groupId)) || (has(self.spec.storageTopics) == has(oldSelf.spec.storageTopics) && (!has(self.spec.storageTopics) || self.spec.storageTopics == oldSelf.spec.storageTopics))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

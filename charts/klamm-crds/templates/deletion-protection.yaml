@@ -11,11 +11,11 @@ spec:
     resourceRules:
       - apiGroups: [klamm.io]
         apiVersions: ["*"]
-        resources: [clusters, topics, consumergroups, schemas] # generated: kinds with deletionProtection
+        resources: [clusters, topics, consumergroups, users, schemas] # generated: kinds with deletionProtection
         operations: [DELETE]
   variables:
     - name: isProtected
-      expression: has(oldObject.spec.deletionProtection) && oldObject.spec.deletionProtection
+      expression: has(oldObject.spec.deletionProtection) && oldObject.spec.deletionProtection == true
     - name: isNamespaceGoing
       expression: namespaceObject != null && has(namespaceObject.metadata.deletionTimestamp)
   validations:

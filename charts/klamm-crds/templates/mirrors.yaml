@@ -57,9 +57,7 @@ spec:
                 type: boolean
               adoptExisting:
                 default: false
-                description: |-
-                  Whether topics that already have records become read-only and continue from the source. Use it
-                  to reverse a mirror. Empty topics are always adopted.
+                description: "An older spelling: true means `existing: Adopt`."
                 type: boolean
               clusterRef:
                 description: The Cluster that receives the copy. Immutable.
@@ -118,6 +116,14 @@ spec:
                   type: string
                 maxItems: 100
                 type: array
+              existing:
+                description: |-
+                  What to do with topics that already have records. `Adopt` makes them read-only and continues from
+                  the source, which reverses a mirror. `Fail`, the default, reports them. Empty topics are always adopted.
+                enum:
+                - Adopt
+                - Fail
+                type: string
               followLogStart:
                 default: false
                 description: |-
@@ -208,12 +214,9 @@ spec:
             - topics
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second Mirror"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .state
-              message: cannot leave FailedOver
-              rule: oldSelf.state != 'FailedOver' || self.state == 'FailedOver'
+            - fieldPath: .existing
+              message: "contradicts adoptExisting; hint: remove adoptExisting"
+              rule: "!has(self.existing) || self.existing == 'Adopt' || !has(self.adoptExisting) || !self.adoptExisting"
           status:
             default:
               observedGeneration: -1
@@ -319,6 +322,13 @@ spec:
         - spec
         title: Mirror
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the mirror exists; hint: add a second Mirror"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.state
+          message: cannot leave FailedOver
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state)) || (oldSelf.spec.state != 'FailedOver' || self.spec.state == 'FailedOver')"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

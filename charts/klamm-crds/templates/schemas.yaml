@@ -86,9 +86,13 @@ spec:
               deletionProtection:
                 description: |-
                   If true, the API server rejects deletion of this resource, and the operator never deletes
-                  the subject. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+                  the subject. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
                   but a protected Cluster keeps the subject. False lifts the Cluster's protection.
-                type: boolean
+                enum:
+                - true
+                - false
+                - Inherit
+                x-kubernetes-preserve-unknown-fields: true
               references:
                 description: Registered schemas that this one uses.
                 items:
@@ -148,15 +152,6 @@ spec:
             - clusterRef
             - schema
             type: object
-            x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second Schema"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .subject
-              message: "is immutable; hint: add a second Schema"
-              rule: >-
-                has(self.subject) == has(oldSelf.subject) && (!has(self.subject) ||
-                self.subject == oldSelf.subject)
           status:
             default:
               observedGeneration: -1
@@ -236,6 +231,13 @@ spec:
         - spec
         title: Schema
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the schema is registered; hint: add a second Schema"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.id)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.subject
+          message: "is immutable once the schema is registered; hint: add a second Schema"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.id)) || ((has(self.spec.subject) ? self.spec.subject : self.metadata.name) == (has(oldSelf.spec.subject) ? oldSelf.spec.subject : self.metadata.name))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

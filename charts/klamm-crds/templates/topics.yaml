@@ -52,8 +52,17 @@ spec:
           spec:
             description: Desired state of a Topic.
             properties:
+              cleanupPolicy:
+                description: |-
+                  How old records are removed (`cleanup.policy`). `Delete`: by `retention`. `Compact`: only the
+                  latest record of each key is kept. `CompactAndDelete`: both.
+                enum:
+                - Delete
+                - Compact
+                - CompactAndDelete
+                type: string
               clusterRef:
-                description: The Cluster that the topic belongs to. Immutable.
+                description: The Cluster that the topic belongs to. Immutable once the topic exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -72,7 +81,7 @@ spec:
                 description: |-
                   Compression of stored batches (`compression.type`). `Producer` keeps the producer's codec.
                   `Uncompressed` stores them without compression. `Gzip`, `Snappy`, `Lz4` and `Zstd`
-                  recompress with that codec.
+                  recompress with that codec. Kafka's lowercase names work too.
                 enum:
                 - Producer
                 - Uncompressed
@@ -80,10 +89,18 @@ spec:
                 - Snappy
                 - Lz4
                 - Zstd
+                - producer
+                - uncompressed
+                - gzip
+                - snappy
+                - lz4
+                - zstd
                 type: string
               config:
                 additionalProperties:
+                  maxItems: 0
                   maxLength: 4096
+                  maxProperties: 0
                   x-kubernetes-preserve-unknown-fields: true
                 description: |-
                   Topic settings by their Kafka names, for example `segment.bytes`. Values are strings,
@@ -114,9 +131,13 @@ spec:
               deletionProtection:
                 description: |-
                   If true, the API server rejects deletion of this resource, and the operator never deletes
-                  the topic. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+                  the topic. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
                   but a protected Cluster keeps the topic. False lifts the Cluster's protection.
-                type: boolean
+                enum:
+                - true
+                - false
+                - Inherit
+                x-kubernetes-preserve-unknown-fields: true
               durability:
                 description: |-
                   When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
@@ -157,7 +178,7 @@ spec:
                 type: integer
               partitions:
                 description: |-
-                  Number of partitions. Can be increased but not decreased. Defaults to the brokers'
+                  Number of partitions. Cannot be less than the topic has. Defaults to the brokers'
                   `num.partitions`.
                 format: int32
                 maximum: 100000
@@ -190,19 +211,23 @@ spec:
                 description: Retention limits by time and size.
                 properties:
                   bytes:
-                    description: How much of each partition is kept, for example `50Gi` (`retention.bytes`).
+                    description: >-
+                      How much of each partition is kept, for example `50Gi` (`retention.bytes`), or
+                      `-1` for no limit.
                     maxLength: 24
                     maximum: 999999999999999
-                    minimum: 0
-                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    minimum: -1
+                    pattern: ^-1$|^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   time:
-                    description: |-
-                      How long records are kept, for example `7d` (`retention.ms`). For unlimited retention, omit
-                      this and set `retention.ms` to `"-1"` in `config`.
+                    description: >-
+                      How long records are kept, for example `7d` (`retention.ms`), or `-1` for no
+                      limit.
                     maxLength: 32
-                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
-                    type: string
+                    maximum: -1
+                    minimum: -1
+                    pattern: ^-1$|^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    x-kubernetes-int-or-string: true
                 type: object
               tiering:
                 description: >-
@@ -233,11 +258,19 @@ spec:
                     type: string
                 type: object
               topicName:
-                description: The Kafka topic name. Defaults to the resource's name. Immutable.
+                description: >-
+                  The Kafka topic name. Defaults to the resource's name. Immutable once the topic
+                  exists.
                 maxLength: 249
                 minLength: 1
                 pattern: ^[a-zA-Z0-9._-]+$
                 type: string
+              undelete:
+                description: |-
+                  Whether a deleted topic of this name that the brokers still keep is brought back, if the topic is
+                  missing or has never had a record. If omitted, the condition `RecordsKept` reports such a topic.
+                  False lets it expire without a report.
+                type: boolean
               unmanagedConfig:
                 description: Names of settings that the operator never changes.
                 items:
@@ -298,20 +331,9 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second Topic for the other Cluster and copy the records to it"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .topicName
-              message: "is immutable; hint: add a second Topic and copy the records to it"
-              rule: >-
-                has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) ||
-                self.topicName == oldSelf.topicName)
             - fieldPath: .topicName
               message: may not be . or .. or the name of an internal topic
               rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__schema_registry', '__share_group_state', '__transaction_state'])"
-            - fieldPath: .partitions
-              message: "cannot shrink: records would be lost; hint: add a second Topic with another topic name and copy the records to it"
-              rule: "!has(self.partitions) || !has(oldSelf.partitions) || self.partitions >= oldSelf.partitions"
             - fieldPath: .minInSyncReplicas
               message: "may not exceed replicas: nothing could be produced with acks=all"
               rule: "!has(self.minInSyncReplicas) || !has(self.replicas) || self.minInSyncReplicas <= self.replicas"
@@ -450,6 +472,16 @@ spec:
         - spec
         title: Topic
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the topic exists; hint: add a second Topic for the other Cluster and copy the records to it"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.topicId)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.topicName
+          message: "is immutable once the topic exists; hint: add a second Topic and copy the records to it"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.topicId)) || ((has(self.spec.topicName) ? self.spec.topicName : self.metadata.name) == (has(oldSelf.spec.topicName) ? oldSelf.spec.topicName : self.metadata.name))"
+        - fieldPath: .spec.partitions
+          message: "cannot shrink below the topic's partitions: records would be lost; hint: add a second Topic with another topic name and copy the records to it"
+          rule: "!has(self.spec.partitions) || !has(oldSelf.status) || !has(oldSelf.status.partitions) || self.spec.partitions >= oldSelf.status.partitions || (has(oldSelf.spec.partitions) && self.spec.partitions >= oldSelf.spec.partitions)"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

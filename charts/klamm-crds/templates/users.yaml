@@ -109,10 +109,7 @@ spec:
                 maxItems: 1024
                 type: array
               adoptExisting:
-                description: |-
-                  Whether to take over a user that already has a password or ACLs, and replace them. Defaults to
-                  true, except in a Helm release, whose rollback would delete that user. A User outside the
-                  Cluster's namespace never does.
+                description: "An older spelling: true means `existing: Adopt`, and false `Fail`."
                 type: boolean
               authentication:
                 description: The user's credential.
@@ -142,15 +139,23 @@ spec:
                     maxLength: 64
                     minLength: 1
                     type: string
+                  serviceAccountName:
+                    description: The ServiceAccount, for that type. Defaults to the resource's name. Immutable.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9][a-z0-9.-]*$
+                    type: string
                   type:
                     description: |-
                       `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
                       `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
-                      such as an OAuth subject. Immutable.
+                      such as an OAuth subject. `ServiceAccount`: the token of a pod in this namespace, for
+                      `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable.
                     enum:
                     - SCRAM
                     - TLS
                     - External
+                    - ServiceAccount
                     type: string
                 required:
                 - type
@@ -198,6 +203,20 @@ spec:
                 required:
                 - topics
                 type: object
+              deletionProtection:
+                description: |-
+                  If true, the API server rejects deletion of this resource, so that a mistaken uninstall does not
+                  revoke the login. Deleting the namespace still revokes it. The Cluster's protection does not apply.
+                type: boolean
+              existing:
+                description: |-
+                  What to do if the user already has a password or ACLs. `Adopt` replaces them, and `Fail` reports
+                  `Conflict`. Defaults to `Adopt`, except in a Helm release, whose rollback would delete that user. A
+                  User outside the Cluster's namespace never adopts.
+                enum:
+                - Adopt
+                - Fail
+                type: string
               listener:
                 description: |-
                   The listener that the Secret's settings connect to. Defaults to the first one that accepts
@@ -304,22 +323,17 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: create a new User"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .username
-              message: "is immutable; hint: create a new User"
-              rule: >-
-                has(self.username) == has(oldSelf.username) && (!has(self.username) ||
-                self.username == oldSelf.username)
-            - fieldPath: .secretName
-              message: "is immutable; hint: create a new User"
-              rule: >-
-                has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) ||
-                self.secretName == oldSelf.secretName)
+            - fieldPath: .authentication.serviceAccountName
+              message: requires type ServiceAccount
+              rule: "!has(self.authentication.serviceAccountName) || self.authentication.type == 'ServiceAccount'"
             - fieldPath: .authentication.type
-              message: "is immutable; hint: create a new User"
-              rule: self.authentication.type == oldSelf.authentication.type
+              message: "ServiceAccount has no Secret, and takes its user name from the token; hint: remove username, secretName, secretTemplate and rotation"
+              rule: >-
+                self.authentication.type != 'ServiceAccount' || !(has(self.username) ||
+                has(self.secretName) || has(self.secretTemplate) || has(self.authentication.rotation))
+            - fieldPath: .existing
+              message: "contradicts adoptExisting; hint: remove adoptExisting"
+              rule: "!has(self.existing) || !has(self.adoptExisting) || self.adoptExisting == (self.existing == 'Adopt')"
             - fieldPath: .authentication.passwordSecretRef
               message: "requires type SCRAM and excludes rotation; hint: to rotate the password, change it in your Secret"
               rule: "!has(self.authentication.passwordSecretRef) || (self.authentication.type == 'SCRAM' && !has(self.authentication.rotation))"
@@ -385,6 +399,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              configMapName:
+                description: For a ServiceAccount, the ConfigMap with the client settings.
+                maxLength: 253
+                type: string
               notAfter:
                 description: When the certificate in the Secret expires (RFC 3339).
                 format: date-time
@@ -407,6 +425,22 @@ spec:
         - spec
         title: User
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.username
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || ((has(self.spec.username) ? self.spec.username : self.metadata.name) == (has(oldSelf.spec.username) ? oldSelf.spec.username : self.metadata.name))"
+        - fieldPath: .spec.secretName
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || ((has(self.spec.secretName) ? self.spec.secretName : self.metadata.name) == (has(oldSelf.spec.secretName) ? oldSelf.spec.secretName : self.metadata.name))"
+        - fieldPath: .spec.authentication.type
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || (self.spec.authentication.type == oldSelf.spec.authentication.type)"
+        - fieldPath: .spec.authentication.serviceAccountName
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || ((has(self.spec.authentication.serviceAccountName) ? self.spec.authentication.serviceAccountName : self.metadata.name) == (has(oldSelf.spec.authentication.serviceAccountName) ? oldSelf.spec.authentication.serviceAccountName : self.metadata.name))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

@@ -32,10 +32,6 @@ spec:
     message: "spec.config: values must be strings, numbers or booleans"
   - expression: quantity(string(object.spec.storage.size)).isGreaterThan(quantity('0'))
     message: "spec.storage.size: must be greater than zero"
-  - expression: >-
-      oldObject == null ||
-      (quantity(string(object.spec.storage.size)).compareTo(quantity(string(oldObject.spec.storage.size))) >= 0)
-    message: "spec.storage.size: cannot shrink; hint: add a second Cluster and copy the topics to it"
   - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.clone.of', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
     message: "spec.config: contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
   - expression: "!has(object.spec.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.encryption', 'klamm.tier.endpoint', 'klamm.tier.kms.key.id', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.storage.class', 'klamm.tier.takeover'] .all(key, !(key in object.spec.config))"
@@ -44,8 +40,6 @@ spec:
     message: "spec.authorization: replaces authorizer.class.name, klamm.super.listeners and super.users; hint: remove them from config"
   - expression: "!has(object.spec.nodePools) || object.spec.nodePools.all(it, !has(it.storage) || !has(it.storage.size) || quantity(string(it.storage.size)).isGreaterThan(quantity('0')))"
     message: "spec.nodePools: storage.size must be greater than zero"
-  - expression: "oldObject == null || (!has(object.spec.nodePools) || !has(oldObject.spec.nodePools) || oldObject.spec.nodePools.all(old, object.spec.nodePools.all(new, new.name != old.name || (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : object.spec.storage.size)).compareTo(quantity(string(has(old.storage) && has(old.storage.size) ? old.storage.size : oldObject.spec.storage.size))) >= 0 && (has(new.storage) && has(new.storage.storageClassName) ? new.storage.storageClassName : '') == (has(old.storage) && has(old.storage.storageClassName) ? old.storage.storageClassName : '')))))"
-    message: "spec.nodePools: storage cannot shrink or change its class; hint: add a second pool"
   - expression: "!has(object.spec.deletedTopicRetention) || !has(object.spec.config) || !('klamm.deleted.topic.retention.ms' in object.spec.config)"
     message: "spec.deletedTopicRetention: is set twice: also as config[\"klamm.deleted.topic.retention.ms\"]"
 ---
@@ -101,6 +95,8 @@ spec:
     message: "spec.maxMessageBytes: is set twice: also as config[\"max.message.bytes\"]"
   - expression: "!has(object.spec.compression) || !has(object.spec.config) || !('compression.type' in object.spec.config)"
     message: "spec.compression: is set twice: also as config[\"compression.type\"]"
+  - expression: "!has(object.spec.cleanupPolicy) || !has(object.spec.config) || !('cleanup.policy' in object.spec.config)"
+    message: "spec.cleanupPolicy: is set twice: also as config[\"cleanup.policy\"]"
   - expression: "!has(object.spec.durability) || !has(object.spec.config) || !('klamm.durability' in object.spec.config)"
     message: "spec.durability: is set twice: also as config[\"klamm.durability\"]"
   - expression: "!has(object.spec.replicationPath) || !has(object.spec.config) || !('klamm.replication.path' in object.spec.config)"
@@ -122,5 +118,57 @@ metadata:
   name: klamm-topics
 spec:
   policyName: klamm-topics
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-references
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: oldObject == null || object.spec != oldObject.spec
+    name: spec-changed
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - klamm.io
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - topics
+      - consumergroups
+      - users
+      - schemas
+      - mirrors
+      - connects
+  validations:
+  - expression: "request.kind.kind != 'Topic' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.topicId)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the topic exists; hint: add a second Topic for the other Cluster and copy the records to it"
+  - expression: "request.kind.kind != 'ConsumerGroup' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.state) && oldObject.status.state != 'NotFound') || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the group exists; hint: add a second ConsumerGroup for the other Cluster"
+  - expression: "request.kind.kind != 'User' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.principal)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the user exists; hint: create a new User"
+  - expression: "request.kind.kind != 'Schema' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.id)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the schema is registered; hint: add a second Schema"
+  - expression: "request.kind.kind != 'Mirror' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.state)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the mirror exists; hint: add a second Mirror"
+  - expression: "request.kind.kind != 'Connect' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.groupId)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the workers have a group; hint: create a new Connect"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-references
+spec:
+  policyName: klamm-references
   validationActions:
   - Deny

@@ -32,10 +32,6 @@ spec:
     message: "spec.config: values must be strings, numbers or booleans"
   - expression: quantity(string(object.spec.storage.size)).isGreaterThan(quantity('0'))
     message: "spec.storage.size: must be greater than zero"
-  - expression: >-
-      oldObject == null ||
-      (quantity(string(object.spec.storage.size)).compareTo(quantity(string(oldObject.spec.storage.size))) >= 0)
-    message: "spec.storage.size: cannot shrink; hint: add a second Cluster and copy the topics to it"
   - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.clone.of', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
     message: "spec.config: contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
   - expression: "!has(object.spec.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.encryption', 'klamm.tier.endpoint', 'klamm.tier.kms.key.id', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.storage.class', 'klamm.tier.takeover'] .all(key, !(key in object.spec.config))"
@@ -44,8 +40,6 @@ spec:
     message: "spec.authorization: replaces authorizer.class.name, klamm.super.listeners and super.users; hint: remove them from config"
   - expression: "!has(object.spec.nodePools) || object.spec.nodePools.all(it, !has(it.storage) || !has(it.storage.size) || quantity(string(it.storage.size)).isGreaterThan(quantity('0')))"
     message: "spec.nodePools: storage.size must be greater than zero"
-  - expression: "oldObject == null || (!has(object.spec.nodePools) || !has(oldObject.spec.nodePools) || oldObject.spec.nodePools.all(old, object.spec.nodePools.all(new, new.name != old.name || (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : object.spec.storage.size)).compareTo(quantity(string(has(old.storage) && has(old.storage.size) ? old.storage.size : oldObject.spec.storage.size))) >= 0 && (has(new.storage) && has(new.storage.storageClassName) ? new.storage.storageClassName : '') == (has(old.storage) && has(old.storage.storageClassName) ? old.storage.storageClassName : '')))))"
-    message: "spec.nodePools: storage cannot shrink or change its class; hint: add a second pool"
   - expression: "!has(object.spec.deletedTopicRetention) || !has(object.spec.config) || !('klamm.deleted.topic.retention.ms' in object.spec.config)"
     message: "spec.deletedTopicRetention: is set twice: also as config[\"klamm.deleted.topic.retention.ms\"]"
 ---
@@ -101,6 +95,8 @@ spec:
     message: "spec.maxMessageBytes: is set twice: also as config[\"max.message.bytes\"]"
   - expression: "!has(object.spec.compression) || !has(object.spec.config) || !('compression.type' in object.spec.config)"
     message: "spec.compression: is set twice: also as config[\"compression.type\"]"
+  - expression: "!has(object.spec.cleanupPolicy) || !has(object.spec.config) || !('cleanup.policy' in object.spec.config)"
+    message: "spec.cleanupPolicy: is set twice: also as config[\"cleanup.policy\"]"
   - expression: "!has(object.spec.durability) || !has(object.spec.config) || !('klamm.durability' in object.spec.config)"
     message: "spec.durability: is set twice: also as config[\"klamm.durability\"]"
   - expression: "!has(object.spec.replicationPath) || !has(object.spec.config) || !('klamm.replication.path' in object.spec.config)"
@@ -125,6 +121,58 @@ spec:
   validationActions:
   - Deny
 ---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-references
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: oldObject == null || object.spec != oldObject.spec
+    name: spec-changed
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - klamm.io
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - topics
+      - consumergroups
+      - users
+      - schemas
+      - mirrors
+      - connects
+  validations:
+  - expression: "request.kind.kind != 'Topic' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.topicId)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the topic exists; hint: add a second Topic for the other Cluster and copy the records to it"
+  - expression: "request.kind.kind != 'ConsumerGroup' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.state) && oldObject.status.state != 'NotFound') || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the group exists; hint: add a second ConsumerGroup for the other Cluster"
+  - expression: "request.kind.kind != 'User' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.principal)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the user exists; hint: create a new User"
+  - expression: "request.kind.kind != 'Schema' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.id)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the schema is registered; hint: add a second Schema"
+  - expression: "request.kind.kind != 'Mirror' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.state)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the mirror exists; hint: add a second Mirror"
+  - expression: "request.kind.kind != 'Connect' || oldObject == null || !(has(oldObject.status) && has(oldObject.status.groupId)) || (has(object.spec.clusterRef.namespace) == has(oldObject.spec.clusterRef.namespace) || (has(object.spec.clusterRef.namespace) ? object.spec.clusterRef.namespace : oldObject.spec.clusterRef.namespace) == oldObject.metadata.namespace)"
+    message: "spec.clusterRef: is immutable once the workers have a group; hint: create a new Connect"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-references
+spec:
+  policyName: klamm-references
+  validationActions:
+  - Deny
+---
 # Denies deleting a resource that has deletionProtection, and deleting the Klamm CRDs. Deleting a CRD deletes all its
 # resources and, depending on their deletion policies, their data. Namespace deletion is not blocked.
 apiVersion: admissionregistration.k8s.io/v1
@@ -138,11 +186,11 @@ spec:
     resourceRules:
       - apiGroups: [klamm.io]
         apiVersions: ["*"]
-        resources: [clusters, topics, consumergroups, schemas] # generated: kinds with deletionProtection
+        resources: [clusters, topics, consumergroups, users, schemas] # generated: kinds with deletionProtection
         operations: [DELETE]
   variables:
     - name: isProtected
-      expression: has(oldObject.spec.deletionProtection) && oldObject.spec.deletionProtection
+      expression: has(oldObject.spec.deletionProtection) && oldObject.spec.deletionProtection == true
     - name: isNamespaceGoing
       expression: namespaceObject != null && has(namespaceObject.metadata.deletionTimestamp)
   validations:
@@ -503,7 +551,9 @@ spec:
                 type: object
               config:
                 additionalProperties:
+                  maxItems: 0
                   maxLength: 4096
+                  maxProperties: 0
                   x-kubernetes-preserve-unknown-fields: true
                 description: |-
                   Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings,
@@ -854,6 +904,14 @@ spec:
                     authentication:
                       description: How clients authenticate. If omitted, every client is `User:ANONYMOUS`.
                       properties:
+                        audience:
+                          description: |-
+                            The audience of the pods' projected tokens. Required for `ServiceAccount`. Choose one for each
+                            Cluster, and never that of the API server.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-zA-Z0-9._:/-]+$
+                          type: string
                         oauth:
                           description: Token validation. Required for `OAuth`.
                           properties:
@@ -891,11 +949,13 @@ spec:
                         type:
                           description: |-
                             `SCRAM`: passwords, with SCRAM-SHA-512, SCRAM-SHA-256 and, over TLS, PLAIN. `TLS`:
-                            certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER.
+                            certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER. `ServiceAccount`:
+                            tokens of this Kubernetes cluster's ServiceAccounts that a User names, with OAUTHBEARER.
                           enum:
                           - SCRAM
                           - TLS
                           - OAuth
+                          - ServiceAccount
                           type: string
                       required:
                       - type
@@ -1097,9 +1157,9 @@ spec:
                     type: array
                 type: object
               nodePools:
-                description: >-
-                  Groups of nodes, each with its own size, roles and pod template. Replaces
-                  `replicas`.
+                description: |-
+                  Groups of nodes, each with its own size, roles and pod template. Replaces `replicas`: existing
+                  brokers are drained into the pools, whose `firstId`s must then be at least 100.
                 items:
                   description: A group of identically configured nodes.
                   properties:
@@ -1155,14 +1215,14 @@ spec:
                       description: Overrides the Cluster's `storage` for this pool.
                       properties:
                         size:
-                          description: Storage size per node. Can be increased but not decreased.
+                          description: Storage size per node. Volumes grow with it, but never shrink.
                           maxLength: 24
                           maximum: 999999999999999
                           minimum: 0
                           pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                           x-kubernetes-int-or-string: true
                         storageClassName:
-                          description: StorageClass of the volumes. Immutable.
+                          description: StorageClass of the volumes. Changing it replaces them one at a time.
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -1568,16 +1628,18 @@ spec:
                     - Delete
                     type: string
                   size:
-                    description: Storage size per broker, for example `10Gi`. Can be increased but not decreased.
+                    description: >-
+                      Storage size per broker, for example `10Gi`. Volumes grow with it, but never
+                      shrink.
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   storageClassName:
-                    description: >-
-                      StorageClass of the volumes. Immutable. If omitted, the default StorageClass is
-                      used.
+                    description: |-
+                      StorageClass of the volumes. Changing it replaces them one at a time. If omitted, new volumes get the
+                      default StorageClass.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1762,8 +1824,8 @@ spec:
                 type: object
               tieredStorage:
                 description: >-
-                  Object storage for the closed segments of tiered topics. Cannot be removed once
-                  set.
+                  Object storage for the closed segments of tiered topics. Cannot be removed or
+                  change its bucket while that is in use.
                 properties:
                   bucket:
                     description: |-
@@ -1868,9 +1930,6 @@ spec:
             - storage
             type: object
             x-kubernetes-validations:
-            - fieldPath: .tieredStorage
-              message: "cannot be removed or change its bucket: tiered data would become unreadable; hint: add a second Cluster and copy the topics to it"
-              rule: "!has(oldSelf.tieredStorage) || (has(self.tieredStorage) && self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)"
             - fieldPath: .tieredStorage.bucket
               message: must start with s3:// if encryption, kmsKeyId or storageClass is set
               rule: "!has(self.tieredStorage) || self.tieredStorage.bucket.startsWith('s3://') || !(has(self.tieredStorage.encryption) || has(self.tieredStorage.kmsKeyId) || has(self.tieredStorage.storageClass))"
@@ -1903,12 +1962,6 @@ spec:
                 (self.bootstrap.fromBucket.clusterId == oldSelf.bootstrap.fromBucket.clusterId &&
                 (has(self.bootstrap.fromBucket.mode) && self.bootstrap.fromBucket.mode == 'ReadOnly') ==
                 (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))))
-            - fieldPath: .storage.storageClassName
-              message: "is immutable; hint: add a second Cluster and copy the topics to it"
-              rule: >-
-                has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) &&
-                (!has(self.storage.storageClassName) || self.storage.storageClassName ==
-                oldSelf.storage.storageClassName)
             - fieldPath: .replicas
               message: "cannot be combined with nodePools; hint: set replicas in each pool"
               rule: "!has(self.replicas) || !has(self.nodePools) || size(self.nodePools) == 0"
@@ -1919,19 +1972,8 @@ spec:
               message: "ordinals.start plus replicas must not exceed 100, or node ids could overlap between pools; hint: add a second pool"
               rule: "!has(self.nodePools) || self.nodePools.all(pool, !has(pool.ordinals) || pool.ordinals.start + pool.replicas <= 100)"
             - fieldPath: .nodePools
-              message: "cannot be introduced or removed after creation; hint: add a second Cluster and copy the topics to it"
-              rule: >-
-                (has(self.nodePools) && size(self.nodePools) > 0) == (has(oldSelf.nodePools) &&
-                size(oldSelf.nodePools) > 0)
-            - fieldPath: .nodePools
               message: firstId values must be at least 100 apart
               rule: "!has(self.nodePools) || self.nodePools.all(one, self.nodePools.all(other, one.name == other.name || one.firstId + 100 <= other.firstId || other.firstId + 100 <= one.firstId))"
-            - fieldPath: .nodePools
-              message: "firstId is immutable; hint: add a second pool"
-              rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || new.firstId == old.firstId))"
-            - fieldPath: .nodePools
-              message: "roles is immutable; hint: add a second pool"
-              rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || ((has(new.roles) && new.roles == 'Broker') == (has(old.roles) && old.roles == 'Broker') && (has(new.roles) && new.roles == 'Controller') == (has(old.roles) && old.roles == 'Controller'))))"
             - fieldPath: .nodePools
               message: "must include a pool of controllers; hint: roles: Combined or Controller"
               rule: "!has(self.nodePools) || size(self.nodePools) == 0 || self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Broker')"
@@ -1948,11 +1990,14 @@ spec:
               message: "requires from: Names"
               rule: "!has(self.allowedNamespaces) || !has(self.allowedNamespaces.names) || size(self.allowedNamespaces.names) == 0 || self.allowedNamespaces.from == 'Names'"
             - fieldPath: .listeners
-              message: "need tls: true for certificateSecretName and for TLS or OAuth authentication"
+              message: "need tls: true for certificateSecretName and for TLS, OAuth or ServiceAccount authentication"
               rule: "!has(self.listeners) || self.listeners.all(it, (has(it.tls) && it.tls) || (!has(it.certificateSecretName) && (!has(it.authentication) || it.authentication.type == 'SCRAM')))"
             - fieldPath: .listeners
               message: must have authentication.oauth if, and only if, the type is OAuth
               rule: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || has(it.authentication.oauth) == (it.authentication.type == 'OAuth'))"
+            - fieldPath: .listeners
+              message: must have authentication.audience if, and only if, the type is ServiceAccount
+              rule: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || has(it.authentication.audience) == (it.authentication.type == 'ServiceAccount'))"
             - fieldPath: .authorization
               message: "requires security.internal: MutualTLS, because the internal listener bypasses ACLs"
               rule: "!has(self.authorization) || !has(self.security) || !has(self.security.internal) || self.security.internal == 'MutualTLS'"
@@ -1988,8 +2033,8 @@ spec:
               rule: "!has(self.schemaRegistry) || !has(self.listeners) || self.listeners.all(it, it.port != 8081)"
             - fieldPath: .console
               message: >-
-                needs a listener in listeners that does not use client certificates, and for
-                oidc one with OAuth
+                needs a listener in listeners that does not use client certificates or
+                ServiceAccounts, and for oidc one with OAuth
               rule: "!has(self.console) || (has(self.listeners) && size(self.listeners) > 0 ? self.listeners.exists(it, (!has(self.console.listener) || it.name == self.console.listener) && (has(it.authentication) ? it.authentication.type == 'OAuth' || (it.authentication.type == 'SCRAM' && !has(self.console.oidc)) : !has(self.console.oidc))) : !has(self.console.listener) && !has(self.console.oidc))"
           status:
             default:
@@ -2031,6 +2076,22 @@ spec:
                 x-kubernetes-list-map-keys:
                 - id
                 x-kubernetes-list-type: map
+              bucket:
+                description: The bucket that the brokers are configured with.
+                properties:
+                  inUse:
+                    description: >-
+                      Whether the brokers have stored anything in it. Until then, it can be changed
+                      or removed.
+                    type: boolean
+                  url:
+                    description: The value of `tieredStorage.bucket` that is in effect.
+                    maxLength: 1024
+                    type: string
+                required:
+                - inUse
+                - url
+                type: object
               clusterId:
                 description: >-
                   The cluster id. Once it is set, brokers with empty disks do not form a new
@@ -2079,7 +2140,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 16
+                maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -2224,6 +2285,13 @@ spec:
         - spec
         title: Cluster
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.tieredStorage
+          message: "cannot be removed or change its bucket while that is in use: tiered data would become unreadable; hint: add a second Cluster and copy the topics to it"
+          rule: "!has(oldSelf.spec.tieredStorage) || (has(self.spec.tieredStorage) && self.spec.tieredStorage.bucket == oldSelf.spec.tieredStorage.bucket) || !has(oldSelf.status) || !has(oldSelf.status.clusterId) || (has(oldSelf.status.bucket) && (!oldSelf.status.bucket.inUse || (has(self.spec.tieredStorage) && self.spec.tieredStorage.bucket == oldSelf.status.bucket.url)))"
+        - fieldPath: .spec.nodePools
+          message: "firstId and roles are immutable once a pool has pods; hint: add a second pool"
+          rule: "!has(self.spec.nodePools) || !has(oldSelf.spec.nodePools) || !has(oldSelf.status) || !has(oldSelf.status.brokers) || oldSelf.spec.nodePools.all(old, self.spec.nodePools.all(new, new.name != old.name || (new.firstId == old.firstId && (has(new.roles) ? new.roles : 'Combined') == (has(old.roles) ? old.roles : 'Combined'))) || !oldSelf.status.brokers.exists(it, has(it.pod) && it.id >= old.firstId && it.id < old.firstId + 100))"
     served: true
     storage: true
     subresources:
@@ -2287,8 +2355,17 @@ spec:
           spec:
             description: Desired state of a Topic.
             properties:
+              cleanupPolicy:
+                description: |-
+                  How old records are removed (`cleanup.policy`). `Delete`: by `retention`. `Compact`: only the
+                  latest record of each key is kept. `CompactAndDelete`: both.
+                enum:
+                - Delete
+                - Compact
+                - CompactAndDelete
+                type: string
               clusterRef:
-                description: The Cluster that the topic belongs to. Immutable.
+                description: The Cluster that the topic belongs to. Immutable once the topic exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -2307,7 +2384,7 @@ spec:
                 description: |-
                   Compression of stored batches (`compression.type`). `Producer` keeps the producer's codec.
                   `Uncompressed` stores them without compression. `Gzip`, `Snappy`, `Lz4` and `Zstd`
-                  recompress with that codec.
+                  recompress with that codec. Kafka's lowercase names work too.
                 enum:
                 - Producer
                 - Uncompressed
@@ -2315,10 +2392,18 @@ spec:
                 - Snappy
                 - Lz4
                 - Zstd
+                - producer
+                - uncompressed
+                - gzip
+                - snappy
+                - lz4
+                - zstd
                 type: string
               config:
                 additionalProperties:
+                  maxItems: 0
                   maxLength: 4096
+                  maxProperties: 0
                   x-kubernetes-preserve-unknown-fields: true
                 description: |-
                   Topic settings by their Kafka names, for example `segment.bytes`. Values are strings,
@@ -2349,9 +2434,13 @@ spec:
               deletionProtection:
                 description: |-
                   If true, the API server rejects deletion of this resource, and the operator never deletes
-                  the topic. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+                  the topic. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
                   but a protected Cluster keeps the topic. False lifts the Cluster's protection.
-                type: boolean
+                enum:
+                - true
+                - false
+                - Inherit
+                x-kubernetes-preserve-unknown-fields: true
               durability:
                 description: |-
                   When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
@@ -2392,7 +2481,7 @@ spec:
                 type: integer
               partitions:
                 description: |-
-                  Number of partitions. Can be increased but not decreased. Defaults to the brokers'
+                  Number of partitions. Cannot be less than the topic has. Defaults to the brokers'
                   `num.partitions`.
                 format: int32
                 maximum: 100000
@@ -2425,19 +2514,23 @@ spec:
                 description: Retention limits by time and size.
                 properties:
                   bytes:
-                    description: How much of each partition is kept, for example `50Gi` (`retention.bytes`).
+                    description: >-
+                      How much of each partition is kept, for example `50Gi` (`retention.bytes`), or
+                      `-1` for no limit.
                     maxLength: 24
                     maximum: 999999999999999
-                    minimum: 0
-                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    minimum: -1
+                    pattern: ^-1$|^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   time:
-                    description: |-
-                      How long records are kept, for example `7d` (`retention.ms`). For unlimited retention, omit
-                      this and set `retention.ms` to `"-1"` in `config`.
+                    description: >-
+                      How long records are kept, for example `7d` (`retention.ms`), or `-1` for no
+                      limit.
                     maxLength: 32
-                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
-                    type: string
+                    maximum: -1
+                    minimum: -1
+                    pattern: ^-1$|^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    x-kubernetes-int-or-string: true
                 type: object
               tiering:
                 description: >-
@@ -2468,11 +2561,19 @@ spec:
                     type: string
                 type: object
               topicName:
-                description: The Kafka topic name. Defaults to the resource's name. Immutable.
+                description: >-
+                  The Kafka topic name. Defaults to the resource's name. Immutable once the topic
+                  exists.
                 maxLength: 249
                 minLength: 1
                 pattern: ^[a-zA-Z0-9._-]+$
                 type: string
+              undelete:
+                description: |-
+                  Whether a deleted topic of this name that the brokers still keep is brought back, if the topic is
+                  missing or has never had a record. If omitted, the condition `RecordsKept` reports such a topic.
+                  False lets it expire without a report.
+                type: boolean
               unmanagedConfig:
                 description: Names of settings that the operator never changes.
                 items:
@@ -2533,20 +2634,9 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second Topic for the other Cluster and copy the records to it"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .topicName
-              message: "is immutable; hint: add a second Topic and copy the records to it"
-              rule: >-
-                has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) ||
-                self.topicName == oldSelf.topicName)
             - fieldPath: .topicName
               message: may not be . or .. or the name of an internal topic
               rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__schema_registry', '__share_group_state', '__transaction_state'])"
-            - fieldPath: .partitions
-              message: "cannot shrink: records would be lost; hint: add a second Topic with another topic name and copy the records to it"
-              rule: "!has(self.partitions) || !has(oldSelf.partitions) || self.partitions >= oldSelf.partitions"
             - fieldPath: .minInSyncReplicas
               message: "may not exceed replicas: nothing could be produced with acks=all"
               rule: "!has(self.minInSyncReplicas) || !has(self.replicas) || self.minInSyncReplicas <= self.replicas"
@@ -2685,6 +2775,16 @@ spec:
         - spec
         title: Topic
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the topic exists; hint: add a second Topic for the other Cluster and copy the records to it"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.topicId)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.topicName
+          message: "is immutable once the topic exists; hint: add a second Topic and copy the records to it"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.topicId)) || ((has(self.spec.topicName) ? self.spec.topicName : self.metadata.name) == (has(oldSelf.spec.topicName) ? oldSelf.spec.topicName : self.metadata.name))"
+        - fieldPath: .spec.partitions
+          message: "cannot shrink below the topic's partitions: records would be lost; hint: add a second Topic with another topic name and copy the records to it"
+          rule: "!has(self.spec.partitions) || !has(oldSelf.status) || !has(oldSelf.status.partitions) || self.spec.partitions >= oldSelf.status.partitions || (has(oldSelf.spec.partitions) && self.spec.partitions >= oldSelf.spec.partitions)"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true
@@ -2783,9 +2883,13 @@ spec:
               deletionProtection:
                 description: |-
                   If true, the API server rejects deletion of this resource, and the operator never deletes
-                  the group. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+                  the group. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
                   but a protected Cluster keeps the group. False lifts the Cluster's protection.
-                type: boolean
+                enum:
+                - true
+                - false
+                - Inherit
+                x-kubernetes-preserve-unknown-fields: true
               groupId:
                 description: The Kafka group id. Defaults to the resource's name. Immutable.
                 maxLength: 255
@@ -2854,6 +2958,9 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  paused:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
                   retry:
                     description: The wait between delivery attempts. By default, there is none.
                     properties:
@@ -2881,7 +2988,7 @@ spec:
                     - Latest
                     type: string
                   suspended:
-                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    description: An older name of `paused`.
                     type: boolean
                   topics:
                     description: |-
@@ -2967,8 +3074,8 @@ spec:
                     type: object
                   token:
                     description: |-
-                      An arbitrary string that identifies the reset. Each token runs exactly once. Changing any
-                      other field of the reset requires a new token.
+                      An arbitrary string that identifies the reset. A token runs at most once, even on a standby or in
+                      a recreated resource. Changing any other field of the reset requires a new token.
                     maxLength: 64
                     minLength: 1
                     type: string
@@ -3020,14 +3127,9 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second ConsumerGroup for the other Cluster"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .groupId
-              message: "is immutable; hint: add a second ConsumerGroup"
-              rule: >-
-                has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) ||
-                self.groupId == oldSelf.groupId)
+            - fieldPath: .queue.paused
+              message: "contradicts suspended; hint: remove suspended"
+              rule: "!has(self.queue) || !has(self.queue.paused) || !has(self.queue.suspended) || self.queue.paused == self.queue.suspended"
             - fieldPath: .reset
               message: "cannot be changed without a new token; hint: give reset.token a new value"
               rule: "!has(self.reset) || !has(oldSelf.reset) || self.reset == oldSelf.reset || self.reset.token != oldSelf.reset.token"
@@ -3306,6 +3408,9 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
+                  paused:
+                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    type: boolean
                   retry:
                     description: The wait between delivery attempts. By default, there is none.
                     properties:
@@ -3333,7 +3438,7 @@ spec:
                     - Latest
                     type: string
                   suspended:
-                    description: If true, no jobs are delivered. Workers can finish those that they have.
+                    description: An older name of `paused`.
                     type: boolean
                   topics:
                     description: |-
@@ -3410,6 +3515,13 @@ spec:
         - spec
         title: ConsumerGroup
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the group exists; hint: add a second ConsumerGroup for the other Cluster"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state != 'NotFound') || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.groupId
+          message: "is immutable once the group exists; hint: add a second ConsumerGroup"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state != 'NotFound') || ((has(self.spec.groupId) ? self.spec.groupId : self.metadata.name) == (has(oldSelf.spec.groupId) ? oldSelf.spec.groupId : self.metadata.name))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true
@@ -3528,10 +3640,7 @@ spec:
                 maxItems: 1024
                 type: array
               adoptExisting:
-                description: |-
-                  Whether to take over a user that already has a password or ACLs, and replace them. Defaults to
-                  true, except in a Helm release, whose rollback would delete that user. A User outside the
-                  Cluster's namespace never does.
+                description: "An older spelling: true means `existing: Adopt`, and false `Fail`."
                 type: boolean
               authentication:
                 description: The user's credential.
@@ -3561,15 +3670,23 @@ spec:
                     maxLength: 64
                     minLength: 1
                     type: string
+                  serviceAccountName:
+                    description: The ServiceAccount, for that type. Defaults to the resource's name. Immutable.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9][a-z0-9.-]*$
+                    type: string
                   type:
                     description: |-
                       `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
                       `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
-                      such as an OAuth subject. Immutable.
+                      such as an OAuth subject. `ServiceAccount`: the token of a pod in this namespace, for
+                      `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable.
                     enum:
                     - SCRAM
                     - TLS
                     - External
+                    - ServiceAccount
                     type: string
                 required:
                 - type
@@ -3617,6 +3734,20 @@ spec:
                 required:
                 - topics
                 type: object
+              deletionProtection:
+                description: |-
+                  If true, the API server rejects deletion of this resource, so that a mistaken uninstall does not
+                  revoke the login. Deleting the namespace still revokes it. The Cluster's protection does not apply.
+                type: boolean
+              existing:
+                description: |-
+                  What to do if the user already has a password or ACLs. `Adopt` replaces them, and `Fail` reports
+                  `Conflict`. Defaults to `Adopt`, except in a Helm release, whose rollback would delete that user. A
+                  User outside the Cluster's namespace never adopts.
+                enum:
+                - Adopt
+                - Fail
+                type: string
               listener:
                 description: |-
                   The listener that the Secret's settings connect to. Defaults to the first one that accepts
@@ -3723,22 +3854,17 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: create a new User"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .username
-              message: "is immutable; hint: create a new User"
-              rule: >-
-                has(self.username) == has(oldSelf.username) && (!has(self.username) ||
-                self.username == oldSelf.username)
-            - fieldPath: .secretName
-              message: "is immutable; hint: create a new User"
-              rule: >-
-                has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) ||
-                self.secretName == oldSelf.secretName)
+            - fieldPath: .authentication.serviceAccountName
+              message: requires type ServiceAccount
+              rule: "!has(self.authentication.serviceAccountName) || self.authentication.type == 'ServiceAccount'"
             - fieldPath: .authentication.type
-              message: "is immutable; hint: create a new User"
-              rule: self.authentication.type == oldSelf.authentication.type
+              message: "ServiceAccount has no Secret, and takes its user name from the token; hint: remove username, secretName, secretTemplate and rotation"
+              rule: >-
+                self.authentication.type != 'ServiceAccount' || !(has(self.username) ||
+                has(self.secretName) || has(self.secretTemplate) || has(self.authentication.rotation))
+            - fieldPath: .existing
+              message: "contradicts adoptExisting; hint: remove adoptExisting"
+              rule: "!has(self.existing) || !has(self.adoptExisting) || self.adoptExisting == (self.existing == 'Adopt')"
             - fieldPath: .authentication.passwordSecretRef
               message: "requires type SCRAM and excludes rotation; hint: to rotate the password, change it in your Secret"
               rule: "!has(self.authentication.passwordSecretRef) || (self.authentication.type == 'SCRAM' && !has(self.authentication.rotation))"
@@ -3804,6 +3930,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              configMapName:
+                description: For a ServiceAccount, the ConfigMap with the client settings.
+                maxLength: 253
+                type: string
               notAfter:
                 description: When the certificate in the Secret expires (RFC 3339).
                 format: date-time
@@ -3826,6 +3956,22 @@ spec:
         - spec
         title: User
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.username
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || ((has(self.spec.username) ? self.spec.username : self.metadata.name) == (has(oldSelf.spec.username) ? oldSelf.spec.username : self.metadata.name))"
+        - fieldPath: .spec.secretName
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || ((has(self.spec.secretName) ? self.spec.secretName : self.metadata.name) == (has(oldSelf.spec.secretName) ? oldSelf.spec.secretName : self.metadata.name))"
+        - fieldPath: .spec.authentication.type
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || (self.spec.authentication.type == oldSelf.spec.authentication.type)"
+        - fieldPath: .spec.authentication.serviceAccountName
+          message: "is immutable once the user exists; hint: create a new User"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.principal)) || ((has(self.spec.authentication.serviceAccountName) ? self.spec.authentication.serviceAccountName : self.metadata.name) == (has(oldSelf.spec.authentication.serviceAccountName) ? oldSelf.spec.authentication.serviceAccountName : self.metadata.name))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true
@@ -3921,9 +4067,13 @@ spec:
               deletionProtection:
                 description: |-
                   If true, the API server rejects deletion of this resource, and the operator never deletes
-                  the subject. If omitted, the Cluster's `deletionProtection` decides: the resource can be deleted,
+                  the subject. If omitted or `Inherit`, the Cluster's `deletionProtection` decides: the resource can be deleted,
                   but a protected Cluster keeps the subject. False lifts the Cluster's protection.
-                type: boolean
+                enum:
+                - true
+                - false
+                - Inherit
+                x-kubernetes-preserve-unknown-fields: true
               references:
                 description: Registered schemas that this one uses.
                 items:
@@ -3983,15 +4133,6 @@ spec:
             - clusterRef
             - schema
             type: object
-            x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second Schema"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .subject
-              message: "is immutable; hint: add a second Schema"
-              rule: >-
-                has(self.subject) == has(oldSelf.subject) && (!has(self.subject) ||
-                self.subject == oldSelf.subject)
           status:
             default:
               observedGeneration: -1
@@ -4071,6 +4212,13 @@ spec:
         - spec
         title: Schema
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the schema is registered; hint: add a second Schema"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.id)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.subject
+          message: "is immutable once the schema is registered; hint: add a second Schema"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.id)) || ((has(self.spec.subject) ? self.spec.subject : self.metadata.name) == (has(oldSelf.spec.subject) ? oldSelf.spec.subject : self.metadata.name))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true
@@ -4137,9 +4285,7 @@ spec:
                 type: boolean
               adoptExisting:
                 default: false
-                description: |-
-                  Whether topics that already have records become read-only and continue from the source. Use it
-                  to reverse a mirror. Empty topics are always adopted.
+                description: "An older spelling: true means `existing: Adopt`."
                 type: boolean
               clusterRef:
                 description: The Cluster that receives the copy. Immutable.
@@ -4198,6 +4344,14 @@ spec:
                   type: string
                 maxItems: 100
                 type: array
+              existing:
+                description: |-
+                  What to do with topics that already have records. `Adopt` makes them read-only and continues from
+                  the source, which reverses a mirror. `Fail`, the default, reports them. Empty topics are always adopted.
+                enum:
+                - Adopt
+                - Fail
+                type: string
               followLogStart:
                 default: false
                 description: |-
@@ -4288,12 +4442,9 @@ spec:
             - topics
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: add a second Mirror"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .state
-              message: cannot leave FailedOver
-              rule: oldSelf.state != 'FailedOver' || self.state == 'FailedOver'
+            - fieldPath: .existing
+              message: "contradicts adoptExisting; hint: remove adoptExisting"
+              rule: "!has(self.existing) || self.existing == 'Adopt' || !has(self.adoptExisting) || !self.adoptExisting"
           status:
             default:
               observedGeneration: -1
@@ -4399,6 +4550,13 @@ spec:
         - spec
         title: Mirror
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the mirror exists; hint: add a second Mirror"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.state
+          message: cannot leave FailedOver
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.state)) || (oldSelf.spec.state != 'FailedOver' || self.spec.state == 'FailedOver')"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true
@@ -4923,19 +5081,6 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - fieldPath: .clusterRef
-              message: "is immutable; hint: create a new Connect"
-              rule: self.clusterRef == oldSelf.clusterRef
-            - fieldPath: .groupId
-              message: is immutable, because connectors would lose their offsets
-              rule: >-
-                has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) ||
-                self.groupId == oldSelf.groupId)
-            - fieldPath: .storageTopics
-              message: is immutable, because connectors would lose their offsets
-              rule: >-
-                has(self.storageTopics) == has(oldSelf.storageTopics) &&
-                (!has(self.storageTopics) || self.storageTopics == oldSelf.storageTopics)
             - fieldPath: .plugins
               message: take either an image or a volume
               rule: "!has(self.plugins) || self.plugins.all(it, !has(it.image) || !has(it.volume))"
@@ -5036,6 +5181,20 @@ spec:
         - spec
         title: Connect
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: "is immutable once the workers have a group; hint: create a new Connect"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.groupId)) || (self.spec.clusterRef.name == oldSelf.spec.clusterRef.name && (!has(self.spec.clusterRef.__namespace__) || !has(oldSelf.spec.clusterRef.__namespace__) || self.spec.clusterRef.__namespace__ == oldSelf.spec.clusterRef.__namespace__))"
+        - fieldPath: .spec.groupId
+          message: >-
+            is immutable once the workers have a group, because connectors would lose their
+            offsets
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.groupId)) || ((has(self.spec.groupId) ? self.spec.groupId : '') == (has(oldSelf.spec.groupId) ? oldSelf.spec.groupId : '') || (has(self.spec.groupId) && self.spec.groupId == oldSelf.status.groupId))"
+        - fieldPath: .spec.storageTopics
+          message: >-
+            is immutable once the workers have a group, because connectors would lose their
+            offsets
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.groupId)) || (has(self.spec.storageTopics) == has(oldSelf.spec.storageTopics) && (!has(self.spec.storageTopics) || self.spec.storageTopics == oldSelf.spec.storageTopics))"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true
@@ -5197,15 +5356,6 @@ spec:
             - class
             - connectRef
             type: object
-            x-kubernetes-validations:
-            - fieldPath: .connectRef
-              message: "is immutable, because the offsets stay with the Connect; hint: create a new Connector"
-              rule: self.connectRef == oldSelf.connectRef
-            - fieldPath: .connectorName
-              message: "is immutable, because the offsets are stored under it; hint: create a new Connector"
-              rule: >-
-                has(self.connectorName) == has(oldSelf.connectorName) &&
-                (!has(self.connectorName) || self.connectorName == oldSelf.connectorName)
           status:
             default:
               observedGeneration: -1
@@ -5406,6 +5556,13 @@ spec:
         - spec
         title: Connector
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.connectorName
+          message: "is immutable once the connector has run, because the offsets are stored under it; hint: create a new Connector"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.type)) || ((has(self.spec.connectorName) ? self.spec.connectorName : self.metadata.name) == (has(oldSelf.spec.connectorName) ? oldSelf.spec.connectorName : self.metadata.name))"
+        - fieldPath: .spec.connectRef
+          message: "is immutable once the connector has run, because the offsets stay with the Connect; hint: create a new Connector"
+          rule: "!(has(oldSelf.status) && has(oldSelf.status.type)) || (self.spec.connectRef == oldSelf.spec.connectRef)"
     selectableFields:
     - jsonPath: .spec.connectRef.name
     served: true

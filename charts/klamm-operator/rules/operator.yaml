@@ -77,6 +77,31 @@ groups:
             The resource cannot reach its desired state without intervention. See its Stalled condition for the cause.
           runbook_url: docs/runbooks/stalled.md
 
+      - alert: KlammDataAtRisk
+        expr: |
+          max by (resource, type, reason) (klamm_operator_condition{
+            type=~"VolumeAtRisk|RecordsKept|RecordsLost" # generated: critical conditions
+          }) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.resource }} has the condition {{ $labels.type }}
+          description: Records were deleted or are about to be. The condition says how they can still be saved.
+          runbook_url: docs/runbooks/conditions.md
+
+      - alert: KlammNeedsAttention
+        expr: |
+          max by (resource, type, reason) (klamm_operator_condition{
+            type=~"NamespaceUnwatched|RackUnknown|StorageDiffers|Unreplicated|VolumesUnprotected|ConsoleReady|StoragePending|ConfigLeftover" # generated: other conditions
+          }) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.resource }} has had the condition {{ $labels.type }} for 30 minutes
+          description: The resource works, but differs from its spec or is less safe than it seems. The condition has a hint.
+          runbook_url: docs/runbooks/conditions.md
+
       - alert: KlammConnectorFailing
         expr: |
           max by (resource) (increase(klamm_operator_connector_restarts_total[3m])) > 0

@@ -50,6 +50,21 @@ tests:
         exp_samples:
           - {value: 1, labels: '{alertname="KlammClusterDown",namespace="shop",klamm_io_cluster="gone"}'}
 
+  - name: the table of conditions decides which alert fires, and when
+    interval: 1m
+    input_series:
+      - {series: 'klamm_operator_condition{resource="Topic shop/orders",type="RecordsKept"}', values: '1x40'}
+      - {series: 'klamm_operator_condition{resource="Cluster shop/demo",type="Unreplicated"}', values: '1x40'}
+    promql_expr_test:
+      - expr: count by (alertname, type) (ALERTS{alertstate="firing",type!=""})
+        eval_time: 1m
+        exp_samples:
+          - {value: 1, labels: '{alertname="KlammDataAtRisk",type="RecordsKept"}'}
+      - expr: count by (alertname, type) (ALERTS{alertstate="firing",severity="warning",type!=""})
+        eval_time: 31m
+        exp_samples:
+          - {value: 1, labels: '{alertname="KlammNeedsAttention",type="Unreplicated"}'}
+
   - name: a release that tells nothing is named, whatever others do
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 //! `kubectl klamm status`: shows a Cluster with its brokers and resources.
 
-use crds::Kind;
+use crds::conditions::Severity;
+use crds::{Condition, Kind};
 use serde_json::Value;
 
 use super::runner::{Kubectl, is_observed, name_of, text};
@@ -16,11 +17,10 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     if !message.is_empty() {
         output::advice(format_args!("  {message}"))?;
     }
-    for condition in status["conditions"].as_array().into_iter().flatten() {
-        if !["Ready", "Reconciling", "Stalled"].contains(&text(&condition["type"])) {
-            let message = text(&condition["message"]);
-            output::advice(format_args!("  {}: {message}", text(&condition["type"])))?;
-        }
+    for condition in details(cluster) {
+        let message =
+            if condition.message.is_empty() { &condition.reason } else { &condition.message };
+        output::advice(format_args!("  {}: {message}", condition.type_))?;
     }
     for listener in status["listeners"].as_array().into_iter().flatten() {
         let (name, bootstrap) = (text(&listener["name"]), text(&listener["bootstrap"]));
@@ -78,14 +78,26 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     }
 }
 
-/// Returns the reason and message of the `Ready` condition. For a ready Topic that lost records,
-/// the message reports that loss.
+/// Returns the conditions besides `Ready`, `Reconciling` and `Stalled`, the most serious first.
+fn details(resource: &Value) -> Vec<Condition> {
+    let listed = resource["status"]["conditions"].as_array().into_iter().flatten();
+    let mut conditions: Vec<Condition> =
+        listed.filter_map(|it| serde_json::from_value(it.clone()).ok()).collect();
+    conditions.retain(|it| it.definition().is_none_or(|it| !it.is_standard()));
+    conditions.sort_by_key(|it| std::cmp::Reverse(it.lasting_severity()));
+    conditions
+}
+
+/// Returns the reason and message of the `Ready` condition. For a ready resource with a warning, the
+/// message is that of the warning.
 fn ready_columns(resource: &Value) -> (String, String) {
     let conditions = resource["status"]["conditions"].as_array();
-    let get = |type_: &str| conditions.into_iter().flatten().find(|it| it["type"] == type_);
-    let ready = get("Ready");
-    let lost =
-        get(crds::topic::RECORDS_LOST).filter(|_| ready.is_some_and(|it| it["status"] == "True"));
+    let ready = conditions.into_iter().flatten().find(|it| it["type"] == "Ready");
+    // A Cluster's conditions get lines of their own.
+    let may_warn = resource["kind"] != "Cluster" && ready.is_some_and(|it| it["status"] == "True");
+    let warning = details(resource)
+        .into_iter()
+        .find(|it| may_warn && it.lasting_severity() >= Some(Severity::Warning));
     match ready {
         Some(it) if !is_observed(resource) => {
             let message = format!(
@@ -95,7 +107,8 @@ fn ready_columns(resource: &Value) -> (String, String) {
             ("unknown".to_owned(), message)
         }
         Some(it) => {
-            (text(&it["reason"]).to_owned(), text(&lost.unwrap_or(it)["message"]).to_owned())
+            let message = warning.map_or_else(|| text(&it["message"]).to_owned(), |it| it.message);
+            (text(&it["reason"]).to_owned(), message)
         }
         None => ("unknown".to_owned(), "not reconciled yet".to_owned()),
     }

@@ -309,6 +309,11 @@ mod tests {
     fn fewer_partitions_are_rejected_and_the_previous_spec_stays() {
         let mut resources = Resources::default();
         resources.declare(declared(&[("a", 3)]), NOW);
+        let mut created = declared(&[("a", 3)]).remove(&key("a")).unwrap();
+        let Resource::Topic(topic) = &mut created else { unreachable!() };
+        topic.metadata.generation = Some(1);
+        topic.status = Some(crds::TopicStatus { partitions: Some(3), ..Default::default() });
+        resources.write_status(&created);
         resources.declare(declared(&[("a", 2)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
         assert_eq!(resources.rejected().len(), 1, "{:?}", resources.rejected());

@@ -160,9 +160,14 @@ pub struct Ownership {
     pub used_by: Option<Owner>,
     /// Whether the owner is gone. Only a user that still has access, or a protected topic, stays in this state.
     pub is_orphaned: bool,
+    /// The part of the owner's status that cannot be observed again. Only the operator interprets it.
+    pub memory: Option<Arc<str>>,
 }
 
 impl Ownership {
+    /// The maximum size of [`Self::memory`].
+    pub const MEMORY_BYTES_MAX: usize = 8192;
+
     /// Parses the fields of a message.
     pub fn parse(owner: &str, protection: &str, used_by: Option<&str>) -> Option<Self> {
         Some(Self {
@@ -173,7 +178,14 @@ impl Ownership {
                 None => None,
             },
             is_orphaned: false,
+            memory: None,
         })
+    }
+
+    /// Returns this state with the memory in a message's field, which is empty if there is none.
+    #[must_use]
+    pub fn with_memory(self, memory: &str) -> Self {
+        Self { memory: (!memory.is_empty()).then(|| memory.into()), ..self }
     }
 }
 

@@ -9,9 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::conditions::{Condition, reasons};
 use crate::{Key, Kind, Span, rules};
 
-/// Condition: a running connector's offsets advance, or it has nothing to do.
-pub const PROGRESSING: &str = "Progressing";
-
 /// Desired state of a Connector.
 #[derive(Clone, Debug, PartialEq, Eq, CustomResource, Serialize, Deserialize, JsonSchema)]
 #[kube(
@@ -35,7 +32,7 @@ pub const PROGRESSING: &str = "Progressing";
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::connector_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct ConnectorSpec {
     /// The Connect in this namespace that runs the connector. Immutable.
     pub connect_ref: ConnectRef,

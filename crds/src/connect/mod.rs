@@ -46,7 +46,7 @@ pub const CONNECT_LABEL: &str = "klamm.io/connect";
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(transform = rules::connect_spec)]
+#[schemars(transform = rules::without_null)]
 pub struct ConnectSpec {
     /// The Cluster that the workers connect to. Immutable.
     pub cluster_ref: ClusterRef,

@@ -6,9 +6,8 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::Resource as _;
 use kube::core::ObjectMeta;
-use kube::{CustomResourceExt as _, Resource as _};
 use serde_json::Value;
 
 use crate::resource::kinds::ResourceType;
@@ -47,8 +46,13 @@ macro_rules! resource_kinds {
                 match self { $(Self::$kind => $kind::NOUN,)+ }
             }
 
-            pub(crate) fn crd(self) -> CustomResourceDefinition {
-                match self { $(Self::$kind => $kind::crd(),)+ }
+            pub(crate) fn crd(self) -> Value {
+                match self { $(Self::$kind => crate::rules::crd::<$kind>(),)+ }
+            }
+
+            /// The expression and the message of each transition rule that only a policy can evaluate.
+            pub(crate) fn policy_transitions(self) -> Vec<(&'static str, String)> {
+                match self { $(Self::$kind => crate::rules::policy_transitions::<$kind>(),)+ }
             }
 
             /// The name and the meaning of each condition reason.

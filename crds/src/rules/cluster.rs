@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{Predicate, Rule};
-use crate::ClusterSpec;
+use super::{Predicate, Rule, Transition};
 use crate::cluster::{ListenerType, NamespacesFrom, NodePool, PoolRoles};
 use crate::registry::REGISTRY_PORT;
 use crate::security::AuthenticationType;
 use crate::tiering::BucketEncryption;
+use crate::{Cluster, ClusterSpec};
 
 /// Broker settings that the operator derives from the Cluster, and that `config` must not set.
 pub const MANAGED_SETTINGS: [&str; 13] = [
@@ -46,25 +46,56 @@ pub const BUCKET_SETTINGS: [&str; 12] = [
 pub const RESERVED_LISTENER_NAMES: [&str; 7] =
     ["bootstrap", "brokers", "connection", "controller", "forward", "http", "internal"];
 
+pub(super) const TRANSITIONS: &[Transition<Cluster>] = &[
+    Transition {
+        field: ".tieredStorage",
+        cel: "!has(oldSelf.spec.tieredStorage) || (has(self.spec.tieredStorage) && \
+              self.spec.tieredStorage.bucket == oldSelf.spec.tieredStorage.bucket) || \
+              !has(oldSelf.status) || !has(oldSelf.status.clusterId) || (has(oldSelf.status.bucket) && \
+              (!oldSelf.status.bucket.inUse || (has(self.spec.tieredStorage) && \
+              self.spec.tieredStorage.bucket == oldSelf.status.bucket.url)))",
+        message: "cannot be removed or change its bucket while that is in use: tiered data would \
+                  become unreadable; hint: add a second Cluster and copy the topics to it",
+        is_allowed: |new, old| {
+            let [new_url, old_url] =
+                [new, old].map(|it| it.spec.tiered_storage.as_ref().map(|it| &it.bucket));
+            let Some(status) = old.status.as_ref().filter(|it| it.cluster_id.is_some()) else {
+                return true;
+            };
+            old_url.is_none()
+                || new_url == old_url
+                || status.bucket.as_ref().is_some_and(|it| !it.in_use || new_url == Some(&it.url))
+        },
+    },
+    Transition {
+        field: ".nodePools",
+        cel: "!has(self.spec.nodePools) || !has(oldSelf.spec.nodePools) || !has(oldSelf.status) || \
+              !has(oldSelf.status.brokers) || oldSelf.spec.nodePools.all(old, \
+              self.spec.nodePools.all(new, new.name != old.name || (new.firstId == old.firstId && \
+              (has(new.roles) ? new.roles : 'Combined') == (has(old.roles) ? old.roles : 'Combined'))) || \
+              !oldSelf.status.brokers.exists(it, has(it.pod) && it.id >= old.firstId && \
+              it.id < old.firstId + 100))",
+        message: "firstId and roles are immutable once a pool has pods; hint: add a second pool",
+        is_allowed: |new, old| {
+            let has_pods = |pool: &NodePool| {
+                let ids = pool.first_id..pool.first_id + 100;
+                let mut brokers = old.status.iter().flat_map(|it| &it.brokers);
+                brokers.any(|it| it.pod.is_some() && ids.contains(&it.id))
+            };
+            old.spec.node_pools.iter().filter(|pool| has_pods(pool)).all(|old| {
+                let mut same_name = new.spec.node_pools.iter().filter(|it| it.name == old.name);
+                same_name.all(|new| (new.first_id, new.roles) == (old.first_id, old.roles))
+            })
+        },
+    },
+];
+
 pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     Rule {
         field: ".storage.size",
         cel: "quantity(string(self.storage.size)).isGreaterThan(quantity('0'))",
         message: "must be greater than zero",
         predicate: Predicate::Always(|new| new.storage.size.bytes().is_ok_and(|bytes| bytes > 0)),
-    },
-    Rule {
-        field: ".storage.size",
-        cel: "quantity(string(self.storage.size))\
-              .compareTo(quantity(string(oldSelf.storage.size))) >= 0",
-        message: "cannot shrink; hint: add a second Cluster and copy the topics to it",
-        predicate: Predicate::OnUpdate(|new, old| {
-            match (new.storage.size.bytes(), old.storage.size.bytes()) {
-                (Ok(new), Ok(old)) => new >= old,
-                (Ok(_), Err(_)) => true,
-                (Err(_), _) => false,
-            }
-        }),
     },
     Rule {
         field: ".config",
@@ -88,20 +119,6 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         message: "contains a tiered storage setting; hint: use tieredStorage instead",
         predicate: Predicate::Always(|new| {
             !BUCKET_SETTINGS.iter().any(|key| new.config.contains_key(*key))
-        }),
-    },
-    Rule {
-        field: ".tieredStorage",
-        cel: "!has(oldSelf.tieredStorage) || (has(self.tieredStorage) && \
-              self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)",
-        message: "cannot be removed or change its bucket: tiered data would become unreadable; \
-                  hint: add a second Cluster and copy the topics to it",
-        predicate: Predicate::OnUpdate(|new, old| {
-            match (&new.tiered_storage, &old.tiered_storage) {
-                (Some(new), Some(old)) => new.bucket == old.bucket,
-                (None, Some(_)) => false,
-                (_, None) => true,
-            }
         }),
     },
     Rule {
@@ -200,16 +217,6 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         }),
     },
     Rule {
-        field: ".storage.storageClassName",
-        cel: "has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) && \
-              (!has(self.storage.storageClassName) || \
-              self.storage.storageClassName == oldSelf.storage.storageClassName)",
-        message: "is immutable; hint: add a second Cluster and copy the topics to it",
-        predicate: Predicate::OnUpdate(|new, old| {
-            new.storage.storage_class_name == old.storage.storage_class_name
-        }),
-    },
-    Rule {
         field: ".replicas",
         cel: "!has(self.replicas) || !has(self.nodePools) || size(self.nodePools) == 0",
         message: "cannot be combined with nodePools; hint: set replicas in each pool",
@@ -233,16 +240,6 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     },
     Rule {
         field: ".nodePools",
-        cel: "(has(self.nodePools) && size(self.nodePools) > 0) == \
-              (has(oldSelf.nodePools) && size(oldSelf.nodePools) > 0)",
-        message: "cannot be introduced or removed after creation; hint: add a second Cluster and copy \
-                  the topics to it",
-        predicate: Predicate::OnUpdate(|new, old| {
-            new.node_pools.is_empty() == old.node_pools.is_empty()
-        }),
-    },
-    Rule {
-        field: ".nodePools",
         cel: "!has(self.nodePools) || self.nodePools.all(one, self.nodePools.all(other, \
               one.name == other.name || one.firstId + 100 <= other.firstId || \
               other.firstId + 100 <= one.firstId))",
@@ -254,33 +251,6 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
             new.node_pools
                 .iter()
                 .all(|pool| new.node_pools.iter().all(|other| is_disjoint(pool, other)))
-        }),
-    },
-    Rule {
-        field: ".nodePools",
-        cel: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, \
-              self.nodePools.all(new, new.name != old.name || new.firstId == old.firstId))",
-        message: "firstId is immutable; hint: add a second pool",
-        predicate: Predicate::OnUpdate(|new, old| {
-            let is_unchanged = |old: &NodePool, new: &NodePool| {
-                new.name != old.name || new.first_id == old.first_id
-            };
-            old.node_pools.iter().all(|old| new.node_pools.iter().all(|new| is_unchanged(old, new)))
-        }),
-    },
-    Rule {
-        field: ".nodePools",
-        cel: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, \
-              self.nodePools.all(new, new.name != old.name || \
-              ((has(new.roles) && new.roles == 'Broker') == \
-              (has(old.roles) && old.roles == 'Broker') && \
-              (has(new.roles) && new.roles == 'Controller') == \
-              (has(old.roles) && old.roles == 'Controller'))))",
-        message: "roles is immutable; hint: add a second pool",
-        predicate: Predicate::OnUpdate(|new, old| {
-            let is_unchanged =
-                |old: &NodePool, new: &NodePool| new.name != old.name || new.roles == old.roles;
-            old.node_pools.iter().all(|old| new.node_pools.iter().all(|new| is_unchanged(old, new)))
         }),
     },
     Rule {
@@ -339,7 +309,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.listeners) || self.listeners.all(it, (has(it.tls) && it.tls) || \
               (!has(it.certificateSecretName) && (!has(it.authentication) || \
               it.authentication.type == 'SCRAM')))",
-        message: "need tls: true for certificateSecretName and for TLS or OAuth authentication",
+        message: "need tls: true for certificateSecretName and for TLS, OAuth or ServiceAccount authentication",
         predicate: Predicate::Always(|new| {
             new.listeners.iter().all(|it| {
                 it.tls
@@ -359,6 +329,16 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
             let mut authentications =
                 new.listeners.iter().filter_map(|it| it.authentication.as_ref());
             authentications.all(|it| it.oauth.is_some() == (it.type_ == AuthenticationType::OAuth))
+        }),
+    },
+    Rule {
+        field: ".listeners",
+        cel: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || \
+              has(it.authentication.audience) == (it.authentication.type == 'ServiceAccount'))",
+        message: "must have authentication.audience if, and only if, the type is ServiceAccount",
+        predicate: Predicate::Always(|new| {
+            let mut all = new.listeners.iter().filter_map(|it| it.authentication.as_ref());
+            all.all(|it| it.audience.is_some() == (it.type_ == AuthenticationType::ServiceAccount))
         }),
     },
     Rule {
@@ -393,30 +373,6 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
                 .iter()
                 .filter_map(|it| it.storage.as_ref()?.size.as_ref())
                 .all(|size| size.bytes().is_ok_and(|bytes| bytes > 0))
-        }),
-    },
-    Rule {
-        field: ".nodePools",
-        cel: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, \
-              self.nodePools.all(new, new.name != old.name || \
-              (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : \
-              self.storage.size)).compareTo(quantity(string(has(old.storage) && \
-              has(old.storage.size) ? old.storage.size : oldSelf.storage.size))) >= 0 && \
-              (has(new.storage) && has(new.storage.storageClassName) ? \
-              new.storage.storageClassName : '') == (has(old.storage) && \
-              has(old.storage.storageClassName) ? old.storage.storageClassName : ''))))",
-        message: "storage cannot shrink or change its class; hint: add a second pool",
-        predicate: Predicate::OnUpdate(|new, old| {
-            let size = |spec: &ClusterSpec, pool: &NodePool| {
-                spec.storage_of(Some(&pool.name)).0.bytes().ok()
-            };
-            let class = |pool: &NodePool| pool.storage.as_ref()?.storage_class_name.clone();
-            old.node_pools.iter().all(|old_pool| {
-                let pool = new.node_pools.iter().find(|it| it.name == old_pool.name);
-                pool.is_none_or(|pool| {
-                    size(new, pool) >= size(old, old_pool) && class(pool) == class(old_pool)
-                })
-            })
         }),
     },
     Rule {
@@ -526,13 +482,13 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (!has(self.console.listener) || it.name == self.console.listener) && (has(it.authentication) ? \
               it.authentication.type == 'OAuth' || (it.authentication.type == 'SCRAM' && !has(self.console.oidc)) : \
               !has(self.console.oidc))) : !has(self.console.listener) && !has(self.console.oidc))",
-        message: "needs a listener in listeners that does not use client certificates, and for oidc one with OAuth",
+        message: "needs a listener in listeners that does not use client certificates or ServiceAccounts, and for oidc one with OAuth",
         predicate: Predicate::Always(|new| {
             new.console.as_ref().is_none_or(|console| {
                 let is_usable =
                     |it: crate::listener::Listener| match it.authentication.map(|it| it.type_) {
                         Some(AuthenticationType::OAuth) => true,
-                        Some(AuthenticationType::Tls) => false,
+                        Some(AuthenticationType::Tls | AuthenticationType::ServiceAccount) => false,
                         Some(AuthenticationType::Scram) | None => console.oidc.is_none(),
                     };
                 (console.listener.is_none() || !new.listeners.is_empty())

@@ -1,30 +1,11 @@
 //! Validation rules for the Connect and Connector resources.
 
-use super::{Predicate, Rule};
+use super::transition::identity;
+use super::{Predicate, Rule, Transition};
 use crate::user::AclResource;
-use crate::{ConnectSpec, ConnectorSpec};
+use crate::{Connect, ConnectSpec, Connector, ResourcePolicy};
 
 pub(super) const WORKER_RULES: &[Rule<ConnectSpec>] = &[
-    Rule {
-        field: ".clusterRef",
-        cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "is immutable; hint: create a new Connect",
-        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
-    },
-    Rule {
-        field: ".groupId",
-        cel: "has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) || \
-              self.groupId == oldSelf.groupId)",
-        message: "is immutable, because connectors would lose their offsets",
-        predicate: Predicate::OnUpdate(|new, old| new.group_id == old.group_id),
-    },
-    Rule {
-        field: ".storageTopics",
-        cel: "has(self.storageTopics) == has(oldSelf.storageTopics) && \
-              (!has(self.storageTopics) || self.storageTopics == oldSelf.storageTopics)",
-        message: "is immutable, because connectors would lose their offsets",
-        predicate: Predicate::OnUpdate(|new, old| new.storage_topics == old.storage_topics),
-    },
     Rule {
         field: ".plugins",
         cel: "!has(self.plugins) || self.plugins.all(it, !has(it.image) || !has(it.volume))",
@@ -43,18 +24,50 @@ pub(super) const WORKER_RULES: &[Rule<ConnectSpec>] = &[
     },
 ];
 
-pub(super) const CONNECTOR_RULES: &[Rule<ConnectorSpec>] = &[
-    Rule {
-        field: ".connectRef",
-        cel: "self.connectRef == oldSelf.connectRef",
-        message: "is immutable, because the offsets stay with the Connect; hint: create a new Connector",
-        predicate: Predicate::OnUpdate(|new, old| new.connect_ref == old.connect_ref),
-    },
-    Rule {
-        field: ".connectorName",
-        cel: "has(self.connectorName) == has(oldSelf.connectorName) && \
-          (!has(self.connectorName) || self.connectorName == oldSelf.connectorName)",
-        message: "is immutable, because the offsets are stored under it; hint: create a new Connector",
-        predicate: Predicate::OnUpdate(|new, old| new.connector_name == old.connector_name),
-    },
-];
+pub(super) const WORKER_TRANSITIONS: &[Transition<Connect>] = identity! {
+    exists: "has(oldSelf.status.groupId)", Connect::has_managed;
+    cluster: "is immutable once the workers have a group; hint: create a new Connect";
+    names: [];
+    others: [
+        (
+            ".groupId",
+            "(has(self.spec.groupId) ? self.spec.groupId : '') == \
+             (has(oldSelf.spec.groupId) ? oldSelf.spec.groupId : '') || \
+             (has(self.spec.groupId) && self.spec.groupId == oldSelf.status.groupId)",
+            |new, old| {
+                let in_use = old.status.as_ref().map(|it| &it.group_id);
+                new.spec.group_id == old.spec.group_id || Some(&new.spec.group_id) == in_use
+            },
+            "is immutable once the workers have a group, because connectors would lose their offsets"
+        ),
+        (
+            ".storageTopics",
+            "has(self.spec.storageTopics) == has(oldSelf.spec.storageTopics) && \
+             (!has(self.spec.storageTopics) || self.spec.storageTopics == oldSelf.spec.storageTopics)",
+            |new, old| new.spec.storage_topics == old.spec.storage_topics,
+            "is immutable once the workers have a group, because connectors would lose their offsets"
+        )
+    ];
+    more: [];
+};
+
+fn has_run(connector: &Connector) -> bool {
+    connector.status.as_ref().is_some_and(|it| it.type_.is_some())
+}
+
+pub(super) const CONNECTOR_TRANSITIONS: &[Transition<Connector>] = identity! {
+    exists: "has(oldSelf.status.type)", has_run;
+    names: [(
+        "connectorName", Connector::connector_name,
+        "is immutable once the connector has run, because the offsets are stored under it; hint: \
+         create a new Connector"
+    )];
+    others: [(
+        ".connectRef",
+        "self.spec.connectRef == oldSelf.spec.connectRef",
+        |new, old| new.spec.connect_ref == old.spec.connect_ref,
+        "is immutable once the connector has run, because the offsets stay with the Connect; hint: \
+         create a new Connector"
+    )];
+    more: [];
+};

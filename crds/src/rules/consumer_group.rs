@@ -1,21 +1,35 @@
 //! Validation rules for the ConsumerGroup resource.
 
-use super::{Predicate, Rule};
-use crate::ConsumerGroupSpec;
+use super::transition::identity;
+use super::{Predicate, Rule, Transition};
+use crate::consumer_group::GroupState;
+use crate::{ConsumerGroup, ConsumerGroupSpec};
+
+fn exists(group: &ConsumerGroup) -> bool {
+    group.status.as_ref().and_then(|it| it.state).is_some_and(|it| it != GroupState::NotFound)
+}
+
+pub(super) const TRANSITIONS: &[Transition<ConsumerGroup>] = identity! {
+    exists: "has(oldSelf.status.state) && oldSelf.status.state != 'NotFound'", exists;
+    cluster: "is immutable once the group exists; hint: add a second ConsumerGroup for the other Cluster";
+    names: [(
+        "groupId", ConsumerGroup::group_id,
+        "is immutable once the group exists; hint: add a second ConsumerGroup"
+    )];
+    others: [];
+    more: [];
+};
 
 pub(super) const RULES: &[Rule<ConsumerGroupSpec>] = &[
     Rule {
-        field: ".clusterRef",
-        cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "is immutable; hint: add a second ConsumerGroup for the other Cluster",
-        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
-    },
-    Rule {
-        field: ".groupId",
-        cel: "has(self.groupId) == has(oldSelf.groupId) && \
-              (!has(self.groupId) || self.groupId == oldSelf.groupId)",
-        message: "is immutable; hint: add a second ConsumerGroup",
-        predicate: Predicate::OnUpdate(|new, old| new.group_id == old.group_id),
+        field: ".queue.paused",
+        cel: "!has(self.queue) || !has(self.queue.paused) || !has(self.queue.suspended) || \
+              self.queue.paused == self.queue.suspended",
+        message: "contradicts suspended; hint: remove suspended",
+        predicate: Predicate::Always(|new| {
+            let both = new.queue.as_ref().and_then(|it| it.paused.zip(it.suspended));
+            both.is_none_or(|(paused, suspended)| paused == suspended)
+        }),
     },
     Rule {
         field: ".reset",

@@ -1,22 +1,29 @@
 //! Validation rules for the Mirror resource.
 
-use super::{Predicate, Rule};
-use crate::MirrorSpec;
+use super::transition::identity;
+use super::{Predicate, Rule, Transition};
 use crate::mirror::DesiredMirrorState::FailedOver;
+use crate::topic::ExistingPolicy;
+use crate::{Mirror, MirrorSpec, ResourcePolicy};
 
-pub(super) const RULES: &[Rule<MirrorSpec>] = &[
-    Rule {
-        field: ".clusterRef",
-        cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "is immutable; hint: add a second Mirror",
-        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
-    },
-    Rule {
-        field: ".state",
-        cel: "oldSelf.state != 'FailedOver' || self.state == 'FailedOver'",
-        message: "cannot leave FailedOver",
-        predicate: Predicate::OnUpdate(|new, old| {
-            old.state != FailedOver || new.state == FailedOver
-        }),
-    },
-];
+pub(super) const TRANSITIONS: &[Transition<Mirror>] = identity! {
+    exists: "has(oldSelf.status.state)", Mirror::has_managed;
+    cluster: "is immutable once the mirror exists; hint: add a second Mirror";
+    names: [];
+    others: [(
+        ".state",
+        "oldSelf.spec.state != 'FailedOver' || self.spec.state == 'FailedOver'",
+        |new, old| old.spec.state != FailedOver || new.spec.state == FailedOver,
+        "cannot leave FailedOver"
+    )];
+    more: [];
+};
+
+pub(super) const RULES: &[Rule<MirrorSpec>] = &[Rule {
+    field: ".existing",
+    cel: "!has(self.existing) || self.existing == 'Adopt' || !has(self.adoptExisting) || !self.adoptExisting",
+    message: "contradicts adoptExisting; hint: remove adoptExisting",
+    predicate: Predicate::Always(|new| {
+        !(new.adopt_existing && new.existing == Some(ExistingPolicy::Fail))
+    }),
+}];

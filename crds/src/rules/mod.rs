@@ -23,9 +23,11 @@ mod consumer_group;
 mod mirror;
 mod registry;
 mod topic;
+mod transition;
 mod user;
 
 pub use cluster::{BUCKET_SETTINGS, MANAGED_SETTINGS, RESERVED_LISTENER_NAMES};
+pub use transition::Transition;
 
 /// A validation error in one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +92,7 @@ pub enum Predicate<S: 'static> {
 }
 
 /// A resource kind with validation rules.
-pub trait HasRules: CustomResourceExt + Serialize {
+pub trait HasRules: CustomResourceExt + Serialize + Sized + 'static {
     /// The type of the spec.
     type Spec: 'static;
 
@@ -99,102 +101,40 @@ pub trait HasRules: CustomResourceExt + Serialize {
 
     /// Returns the kind's rules.
     fn rules() -> &'static [Rule<Self::Spec>];
+
+    /// Returns the kind's rules about what has taken effect.
+    fn transitions() -> &'static [Transition<Self>];
 }
 
-impl HasRules for Cluster {
-    type Spec = ClusterSpec;
+macro_rules! has_rules {
+    ($($kind:ty, $spec:ty, $rules:expr, $transitions:expr;)+) => {$(
+        impl HasRules for $kind {
+            type Spec = $spec;
 
-    fn spec(&self) -> &ClusterSpec {
-        &self.spec
-    }
+            fn spec(&self) -> &$spec {
+                &self.spec
+            }
 
-    fn rules() -> &'static [Rule<ClusterSpec>] {
-        cluster::RULES
-    }
+            fn rules() -> &'static [Rule<$spec>] {
+                $rules
+            }
+
+            fn transitions() -> &'static [Transition<Self>] {
+                $transitions
+            }
+        }
+    )+};
 }
 
-impl HasRules for Topic {
-    type Spec = TopicSpec;
-
-    fn spec(&self) -> &TopicSpec {
-        &self.spec
-    }
-
-    fn rules() -> &'static [Rule<TopicSpec>] {
-        topic::RULES
-    }
-}
-
-impl HasRules for User {
-    type Spec = UserSpec;
-
-    fn spec(&self) -> &UserSpec {
-        &self.spec
-    }
-
-    fn rules() -> &'static [Rule<UserSpec>] {
-        user::RULES
-    }
-}
-
-impl HasRules for crate::Schema {
-    type Spec = SchemaSpec;
-
-    fn spec(&self) -> &SchemaSpec {
-        &self.spec
-    }
-
-    fn rules() -> &'static [Rule<SchemaSpec>] {
-        registry::RULES
-    }
-}
-
-impl HasRules for Mirror {
-    type Spec = MirrorSpec;
-
-    fn spec(&self) -> &MirrorSpec {
-        &self.spec
-    }
-
-    fn rules() -> &'static [Rule<MirrorSpec>] {
-        mirror::RULES
-    }
-}
-
-impl HasRules for Connect {
-    type Spec = ConnectSpec;
-
-    fn spec(&self) -> &ConnectSpec {
-        &self.spec
-    }
-
-    fn rules() -> &'static [Rule<ConnectSpec>] {
-        connect::WORKER_RULES
-    }
-}
-
-impl HasRules for Connector {
-    type Spec = ConnectorSpec;
-
-    fn spec(&self) -> &ConnectorSpec {
-        &self.spec
-    }
-
-    fn rules() -> &'static [Rule<ConnectorSpec>] {
-        connect::CONNECTOR_RULES
-    }
-}
-
-impl HasRules for ConsumerGroup {
-    type Spec = ConsumerGroupSpec;
-
-    fn spec(&self) -> &ConsumerGroupSpec {
-        &self.spec
-    }
-
-    fn rules() -> &'static [Rule<ConsumerGroupSpec>] {
-        consumer_group::RULES
-    }
+has_rules! {
+    Cluster, ClusterSpec, cluster::RULES, cluster::TRANSITIONS;
+    Topic, TopicSpec, topic::RULES, topic::TRANSITIONS;
+    ConsumerGroup, ConsumerGroupSpec, consumer_group::RULES, consumer_group::TRANSITIONS;
+    User, UserSpec, user::RULES, user::TRANSITIONS;
+    crate::Schema, SchemaSpec, &[], registry::TRANSITIONS;
+    Mirror, MirrorSpec, mirror::RULES, mirror::TRANSITIONS;
+    Connect, ConnectSpec, connect::WORKER_RULES, connect::WORKER_TRANSITIONS;
+    Connector, ConnectorSpec, &[], connect::CONNECTOR_TRANSITIONS;
 }
 
 /// Validates `new` as the API server would, as an update of `old` if that is given. Checks the
@@ -208,16 +148,19 @@ pub fn validate<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
 
 /// Returns an error for each rule that `new` violates.
 pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
-    T::rules()
-        .iter()
-        .filter(|rule| match (&rule.predicate, old) {
-            (Predicate::Always(predicate), _) => !predicate(new.spec()),
-            (Predicate::OnUpdate(predicate), Some(old)) => !predicate(new.spec(), old.spec()),
-            (Predicate::OnUpdate(_), None) => false,
-        })
-        .map(|rule| {
-            let ErrorReport { message, hint, .. } = ErrorReport::parse(rule.message);
-            let error = FieldError::new(format!("spec{}", rule.field), message);
+    let transitions =
+        T::transitions().iter().filter(|rule| old.is_some_and(|old| !(rule.is_allowed)(new, old)));
+    let rules = T::rules().iter().filter(|rule| match (&rule.predicate, old) {
+        (Predicate::Always(predicate), _) => !predicate(new.spec()),
+        (Predicate::OnUpdate(predicate), Some(old)) => !predicate(new.spec(), old.spec()),
+        (Predicate::OnUpdate(_), None) => false,
+    });
+    let transitions = transitions.map(|rule| (rule.field, rule.message));
+    transitions
+        .chain(rules.map(|rule| (rule.field, rule.message)))
+        .map(|(field, message)| {
+            let ErrorReport { message, hint, .. } = ErrorReport::parse(message);
+            let error = FieldError::new(format!("spec{field}"), message);
             match hint {
                 Some(hint) => error.hint(hint),
                 None => error,
@@ -226,54 +169,30 @@ pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError>
         .collect()
 }
 
-/// Adds the Cluster's rules to its schema.
-pub(crate) fn cluster_spec(schema: &mut Schema) {
-    insert(schema, cluster::RULES);
-}
-
-/// Adds the Mirror's rules to its schema.
-pub(crate) fn mirror_spec(schema: &mut Schema) {
-    insert(schema, mirror::RULES);
-}
-
-/// Adds the Connect's rules to its schema.
-pub(crate) fn connect_spec(schema: &mut Schema) {
-    insert(schema, connect::WORKER_RULES);
-}
-
-/// Adds the Connector's rules to its schema.
-pub(crate) fn connector_spec(schema: &mut Schema) {
-    insert(schema, connect::CONNECTOR_RULES);
-}
-
-/// Adds the Topic's rules to its schema.
-pub(crate) fn topic_spec(schema: &mut Schema) {
-    insert(schema, topic::RULES);
-}
-
-/// Adds the ConsumerGroup's rules to its schema.
-pub(crate) fn consumer_group_spec(schema: &mut Schema) {
-    insert(schema, consumer_group::RULES);
-}
-
-/// Adds the User's rules to its schema.
-pub(crate) fn user_spec(schema: &mut Schema) {
-    insert(schema, user::RULES);
-}
-
-/// Adds the Schema resource's rules to its OpenAPI schema.
-pub(crate) fn schema_spec(schema: &mut Schema) {
-    insert(schema, registry::RULES);
-}
-
-fn insert<S>(schema: &mut Schema, rules: &[Rule<S>]) {
-    without_null(schema);
+/// Returns a kind's CRD, with the rules that it can evaluate.
+pub(crate) fn crd<T: HasRules>() -> Value {
+    let mut crd = serde_json::to_value(T::crd()).expect("a CRD serializes to JSON");
+    let schema = &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let rules = T::rules().iter().filter(|rule| !rule.needs_policy());
     let rules: Vec<Value> = rules
-        .iter()
-        .filter(|rule| !rule.needs_policy())
         .map(|rule| json!({ "fieldPath": rule.field, "message": rule.message, "rule": rule.cel }))
         .collect();
-    schema.insert("x-kubernetes-validations".to_owned(), Value::Array(rules));
+    if !rules.is_empty() {
+        schema["properties"]["spec"]["x-kubernetes-validations"] = rules.into();
+    }
+    let transitions = T::transitions().iter().filter(|rule| !rule.needs_policy());
+    schema["x-kubernetes-validations"] = transitions
+        .map(|rule| {
+            let path = format!(".spec{}", rule.field);
+            json!({ "fieldPath": path, "message": rule.message, "rule": rule.cel })
+        })
+        .collect();
+    crd
+}
+
+pub(crate) fn policy_transitions<T: HasRules>() -> Vec<(&'static str, String)> {
+    let transitions = T::transitions().iter().filter(|rule| rule.needs_policy());
+    transitions.map(|rule| (rule.cel, format!("spec{}: {}", rule.field, rule.message))).collect()
 }
 
 /// Makes optional fields omittable but not nullable. A null would pass `has()` and then fail every

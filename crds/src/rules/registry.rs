@@ -1,20 +1,16 @@
 //! Validation rules for the Schema resource.
 
-use super::{Predicate, Rule};
-use crate::SchemaSpec;
+use super::Transition;
+use super::transition::identity;
+use crate::{ResourcePolicy, Schema};
 
-pub(super) const RULES: &[Rule<SchemaSpec>] = &[
-    Rule {
-        field: ".clusterRef",
-        cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "is immutable; hint: add a second Schema",
-        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
-    },
-    Rule {
-        field: ".subject",
-        cel: "has(self.subject) == has(oldSelf.subject) && (!has(self.subject) || \
-              self.subject == oldSelf.subject)",
-        message: "is immutable; hint: add a second Schema",
-        predicate: Predicate::OnUpdate(|new, old| new.subject == old.subject),
-    },
-];
+pub(super) const TRANSITIONS: &[Transition<Schema>] = identity! {
+    exists: "has(oldSelf.status.id)", Schema::has_managed;
+    cluster: "is immutable once the schema is registered; hint: add a second Schema";
+    names: [(
+        "subject", Schema::subject,
+        "is immutable once the schema is registered; hint: add a second Schema"
+    )];
+    others: [];
+    more: [];
+};

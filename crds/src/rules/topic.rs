@@ -1,7 +1,8 @@
 //! Validation rules for the Topic resource.
 
-use super::{Predicate, Rule};
-use crate::TopicSpec;
+use super::transition::identity;
+use super::{Predicate, Rule, Transition};
+use crate::{ResourcePolicy, Topic, TopicSpec};
 
 /// The rule that a field and its topic setting are not both set. It takes the field in Rust, the
 /// parts of its name in YAML, and the setting.
@@ -30,21 +31,32 @@ macro_rules! set_twice {
     };
 }
 
+pub(super) const TRANSITIONS: &[Transition<Topic>] = identity! {
+    exists: "has(oldSelf.status.topicId)", Topic::has_managed;
+    cluster: "is immutable once the topic exists; hint: add a second Topic for the other Cluster and \
+              copy the records to it";
+    names: [(
+        "topicName", Topic::topic_name,
+        "is immutable once the topic exists; hint: add a second Topic and copy the records to it"
+    )];
+    others: [];
+    more: [Transition {
+        field: ".partitions",
+        cel: "!has(self.spec.partitions) || !has(oldSelf.status) || !has(oldSelf.status.partitions) || \
+              self.spec.partitions >= oldSelf.status.partitions || \
+              (has(oldSelf.spec.partitions) && self.spec.partitions >= oldSelf.spec.partitions)",
+        message: "cannot shrink below the topic's partitions: records would be lost; hint: add a \
+                  second Topic with another topic name and copy the records to it",
+        is_allowed: |new, old| {
+            let existing = old.status.as_ref().and_then(|it| it.partitions);
+            new.spec.partitions.zip(existing).is_none_or(|(new, existing)| {
+                new >= existing || old.spec.partitions.is_some_and(|old| new >= old)
+            })
+        },
+    }];
+};
+
 pub(super) const RULES: &[Rule<TopicSpec>] = &[
-    Rule {
-        field: ".clusterRef",
-        cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "is immutable; hint: add a second Topic for the other Cluster and copy the \
-                  records to it",
-        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
-    },
-    Rule {
-        field: ".topicName",
-        cel: "has(self.topicName) == has(oldSelf.topicName) && \
-              (!has(self.topicName) || self.topicName == oldSelf.topicName)",
-        message: "is immutable; hint: add a second Topic and copy the records to it",
-        predicate: Predicate::OnUpdate(|new, old| new.topic_name == old.topic_name),
-    },
     Rule {
         field: ".topicName",
         cel: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', \
@@ -56,17 +68,6 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
                 name != "." && name != ".." && !crate::topic::INTERNAL_TOPICS.contains(&name)
             }
             None => true,
-        }),
-    },
-    Rule {
-        field: ".partitions",
-        cel: "!has(self.partitions) || !has(oldSelf.partitions) || \
-              self.partitions >= oldSelf.partitions",
-        message: "cannot shrink: records would be lost; hint: add a second Topic with another \
-                  topic name and copy the records to it",
-        predicate: Predicate::OnUpdate(|new, old| match (new.partitions, old.partitions) {
-            (Some(new), Some(old)) => new >= old,
-            (None, _) | (_, None) => true,
         }),
     },
     Rule {
@@ -96,6 +97,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
     set_twice!(min_in_sync_replicas, "minInSyncReplicas", "min.insync.replicas"),
     set_twice!(max_message_bytes, "maxMessageBytes", "max.message.bytes"),
     set_twice!(compression, "compression", "compression.type"),
+    set_twice!(cleanup_policy, "cleanupPolicy", "cleanup.policy"),
     set_twice!(durability, "durability", "klamm.durability"),
     set_twice!(replication_path, "replicationPath", "klamm.replication.path"),
     set_twice!(leader_rack, "leaderRack", "klamm.leader.rack"),

@@ -1,35 +1,70 @@
 //! The rules of a User.
 
-use super::{Predicate, Rule};
+use super::transition::identity;
+use super::{Predicate, Rule, Transition};
+use crate::topic::ExistingPolicy;
 use crate::user::{AclResource, CredentialType, UserSpec};
+use crate::{ResourcePolicy, User};
+
+pub(super) const TRANSITIONS: &[Transition<User>] = identity! {
+    exists: "has(oldSelf.status.principal)", User::has_managed;
+    cluster: "is immutable once the user exists; hint: create a new User";
+    names: [
+        ("username", User::own_name, "is immutable once the user exists; hint: create a new User"),
+        ("secretName", User::secret_name, "is immutable once the user exists; hint: create a new User")
+    ];
+    others: [
+        (
+            ".authentication.type",
+            "self.spec.authentication.type == oldSelf.spec.authentication.type",
+            |new, old| new.spec.authentication.type_ == old.spec.authentication.type_,
+            "is immutable once the user exists; hint: create a new User"
+        ),
+        (
+            ".authentication.serviceAccountName",
+            "(has(self.spec.authentication.serviceAccountName) ? \
+             self.spec.authentication.serviceAccountName : self.metadata.name) == \
+             (has(oldSelf.spec.authentication.serviceAccountName) ? \
+             oldSelf.spec.authentication.serviceAccountName : self.metadata.name)",
+            |new, old| new.service_account_name() == old.service_account_name(),
+            "is immutable once the user exists; hint: create a new User"
+        )
+    ];
+    more: [];
+};
 
 pub(super) const RULES: &[Rule<UserSpec>] = &[
     Rule {
-        field: ".clusterRef",
-        cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "is immutable; hint: create a new User",
-        predicate: Predicate::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
-    },
-    Rule {
-        field: ".username",
-        cel: "has(self.username) == has(oldSelf.username) && (!has(self.username) || \
-              self.username == oldSelf.username)",
-        message: "is immutable; hint: create a new User",
-        predicate: Predicate::OnUpdate(|new, old| new.username == old.username),
-    },
-    Rule {
-        field: ".secretName",
-        cel: "has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || \
-              self.secretName == oldSelf.secretName)",
-        message: "is immutable; hint: create a new User",
-        predicate: Predicate::OnUpdate(|new, old| new.secret_name == old.secret_name),
+        field: ".authentication.serviceAccountName",
+        cel: "!has(self.authentication.serviceAccountName) || self.authentication.type == 'ServiceAccount'",
+        message: "requires type ServiceAccount",
+        predicate: Predicate::Always(|new| {
+            let it = &new.authentication;
+            it.service_account_name.is_none() || it.type_ == CredentialType::ServiceAccount
+        }),
     },
     Rule {
         field: ".authentication.type",
-        cel: "self.authentication.type == oldSelf.authentication.type",
-        message: "is immutable; hint: create a new User",
-        predicate: Predicate::OnUpdate(|new, old| {
-            new.authentication.type_ == old.authentication.type_
+        cel: "self.authentication.type != 'ServiceAccount' || !(has(self.username) || \
+              has(self.secretName) || has(self.secretTemplate) || has(self.authentication.rotation))",
+        message: "ServiceAccount has no Secret, and takes its user name from the token; hint: remove \
+                  username, secretName, secretTemplate and rotation",
+        predicate: Predicate::Always(|new| {
+            new.authentication.type_ != CredentialType::ServiceAccount
+                || (new.username.is_none()
+                    && new.secret_name.is_none()
+                    && new.secret_template.is_none()
+                    && new.authentication.rotation.is_none())
+        }),
+    },
+    Rule {
+        field: ".existing",
+        cel: "!has(self.existing) || !has(self.adoptExisting) || \
+              self.adoptExisting == (self.existing == 'Adopt')",
+        message: "contradicts adoptExisting; hint: remove adoptExisting",
+        predicate: Predicate::Always(|new| {
+            let both = new.existing.zip(new.adopt_existing);
+            both.is_none_or(|(existing, adopts)| adopts == (existing == ExistingPolicy::Adopt))
         }),
     },
     Rule {

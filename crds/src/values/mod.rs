@@ -1,5 +1,6 @@
 //! Sizes, durations and other values that several kinds use.
 
 pub mod duration;
+pub mod limit;
 pub mod quantity;
 pub mod scalar;

@@ -68,8 +68,23 @@ pub(crate) fn settings_schema<const MAX: usize>(_: &mut SchemaGenerator) -> Sche
     json_schema!({
         "type": "object",
         "maxProperties": MAX,
-        "additionalProperties": { "x-kubernetes-preserve-unknown-fields": true, "maxLength": 4096 },
+        // The bounds leave only scalars, also where the admission policy is not installed.
+        "additionalProperties": {
+            "x-kubernetes-preserve-unknown-fields": true,
+            "maxLength": 4096, "maxItems": 0, "maxProperties": 0,
+        },
     })
+}
+
+/// Reads a boolean, or `Inherit`, which is the same as omitting the field.
+pub(crate) fn inheritable<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<bool>, D::Error> {
+    Ok(Value::deserialize(deserializer)?.as_bool())
+}
+
+pub(crate) fn inheritable_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "x-kubernetes-preserve-unknown-fields": true, "enum": [true, false, "Inherit"] })
 }
 
 /// A connector's value can be a list of thousands of tables, or a schema.

@@ -16,7 +16,7 @@ use crate::nemesis::checker::CheckReport;
 /// The topic that the clients use.
 pub const TOPIC: &str = "journal";
 /// The number of partitions of [`TOPIC`].
-const PARTITIONS: i32 = 12;
+pub const PARTITIONS: i32 = 12;
 /// Records per second and producer. Each partition gets a record every 20 ms, and most of the
 /// machine remains for the scenario.
 const RATE: u32 = 300;

@@ -111,8 +111,8 @@ async fn execute(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> Res
             };
             if let Some(reason) = describe_impacts(&check, is_disk_loss) {
                 return Err(StepError::Blocked(format!(
-                    "the volume of node {id} is ephemeral or marked for deletion, and will be lost \
-                     when its pod stops: {reason}; hint: move its replicas first with `kubectl klamm drain {id}`"
+                    "the volume of node {id} is ephemeral, deleted or of another class, and will be \
+                     lost when its pod stops: {reason}; hint: move its replicas first with `kubectl klamm drain {id}`"
                 )));
             }
         }

@@ -1,8 +1,8 @@
 //! Computes the part of a Cluster's status that describes its bucket. Performs no I/O.
 
 use client::admin::Restorability;
-use crds::cluster::{ClusterReason, RESTORABLE, TIERED_STORAGE_READY};
-use crds::conditions::{self, Condition, ConditionStatus};
+use crds::cluster::ClusterReason;
+use crds::conditions::{self, Condition, ConditionStatus, RESTORABLE, TIERED_STORAGE_READY};
 use crds::{Cluster, ClusterStatus};
 
 use super::status::new_condition;
@@ -14,6 +14,7 @@ const PRECISION_MS: i64 = 600_000;
 
 /// Updates the status. The last values are kept while the brokers do not respond, which is when a restore is considered.
 pub(super) fn update(status: &mut ClusterStatus, cluster: &Cluster, observed: &Observed, now: Now) {
+    status.bucket = super::bucket_change::status(cluster, observed);
     if cluster.spec.tiered_storage.is_none() {
         conditions::clear(&mut status.conditions, TIERED_STORAGE_READY);
         conditions::clear(&mut status.conditions, RESTORABLE);

@@ -12,6 +12,7 @@ use crate::kafka::{AdminError, ClusterDescription, QuorumStatus};
 use crate::platform::{Limits, RunningBrokers, RunningNode};
 
 mod apply;
+mod bucket_change;
 mod bucket_status;
 pub(crate) mod copied_volumes;
 mod node_loss;
@@ -21,6 +22,7 @@ pub mod render;
 pub mod roll;
 mod scale;
 mod status;
+pub(crate) mod unreplicated;
 mod upgrade;
 
 pub use apply::apply;
@@ -57,9 +59,10 @@ pub struct KafkaState {
     /// The topic with the highest replication factor, and that factor. Read only while a scale-down
     /// has not started to drain all its nodes.
     pub most_replicated_topic: Option<(String, i32)>,
-    /// The number of moves that would balance the cluster. Read only while a broker has no
-    /// replicas.
-    pub imbalance: usize,
+    /// Whether a new broker waits for a rebalance that has not been requested.
+    pub is_balance_due: bool,
+    /// Whether a partition has records in the bucket. Read only until the bucket is known to be in use.
+    pub has_tiered_records: Option<bool>,
     /// The newest feature level that all brokers support, if it is not finalized yet.
     pub pending_feature_level: Option<i16>,
 }

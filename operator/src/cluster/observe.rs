@@ -7,8 +7,10 @@ use client::Admin;
 use client::admin::{ConfigResource, ConfigSource};
 use crds::{Cluster, Key, Kind};
 
-use super::{ClusterState, KafkaState, Observed, scale};
-use crate::kafka::{AdminError, ClusterDescription, RejectionKind, features, quorum, topics};
+use super::{ClusterState, KafkaState, Observed, bucket_change, scale};
+use crate::kafka::{
+    AdminError, ClusterDescription, QuorumStatus, RejectionKind, features, quorum, topics,
+};
 use crate::platform::{BrokerFailure, Platform, Resources, RunningBrokers};
 
 /// Reads the state of the brokers of `cluster` from the platform and from the brokers themselves.
@@ -35,6 +37,10 @@ pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
                     // broker list, so discard it.
                     Err(error) if error.is(RejectionKind::QuorumLost) => {
                         (Err(error.clone()), Err(error))
+                    }
+                    Ok(mut kafka) if bucket_change::may_be_unused(cluster, running.as_ref()) => {
+                        kafka.has_tiered_records = topics::has_tiered_records(&admin).await.ok();
+                        (Ok(description), Ok(kafka))
                     }
                     kafka => (Ok(description), kafka),
                 }
@@ -64,14 +70,14 @@ async fn observe_kafka(
     let is_scale_down_pending = scale::has_pending_drain(running, &quorum);
     let most_replicated_topic =
         if is_scale_down_pending { topics::most_replicated(admin).await? } else { None };
-    let imbalance =
-        if scale::has_empty_broker(running, &quorum) { imbalance(admin).await? } else { 0 };
+    let is_balance_due = is_balance_due(running, &quorum, admin).await?;
     let dynamic_config = dynamic_config(admin).await?;
     Ok(KafkaState {
         quorum,
         dynamic_config,
         most_replicated_topic,
-        imbalance,
+        is_balance_due,
+        has_tiered_records: None,
         pending_feature_level,
     })
 }
@@ -85,11 +91,18 @@ async fn bucket_health(admin: &Admin) -> Result<Result<String, String>, client::
     })
 }
 
-/// Returns the number of replica and leader moves that would balance the cluster; 0 while a
-/// rebalance is running.
-async fn imbalance(admin: &Admin) -> Result<usize, client::Error> {
+async fn is_balance_due(
+    running: &RunningBrokers,
+    quorum: &QuorumStatus,
+    admin: &Admin,
+) -> Result<bool, client::Error> {
+    let is_joining = scale::has_joining_broker(running, quorum);
+    if !is_joining && !scale::has_empty_broker(running, quorum) {
+        return Ok(false);
+    }
     let plan = admin.balance_plan().await?;
-    Ok(if plan.is_running { 0 } else { plan.remaining() })
+    // A rebalance without moves still ends the wait of a joining broker.
+    Ok(!plan.is_running && (is_joining || plan.remaining() > 0))
 }
 
 /// Returns the cluster-wide dynamic configuration, without defaults.
@@ -110,6 +123,10 @@ pub async fn observe_state(
     let Some(cluster) = cluster else { return (ClusterState::NotFound, None) };
     let admin = match platform.admin(key) {
         Ok(admin) => admin,
+        Err(_) if cluster.spec.hibernated => {
+            let message = format!("{key} is hibernated; hint: set its spec.hibernated to false");
+            return (ClusterState::NotReady(message), None);
+        }
         Err(error) => return (ClusterState::NotReady(error.to_string()), None),
     };
     match describe_own_cluster(cluster, &admin, platform).await {

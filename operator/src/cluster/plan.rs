@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use crds::Cluster;
 use crds::cluster::ClusterReason;
 
-use super::{KafkaState, Observed, Plan, Rejection, Step, node_loss, render, roll, scale, upgrade};
+use super::{
+    KafkaState, Observed, Plan, Rejection, Step, bucket_change, node_loss, render, roll, scale,
+    upgrade,
+};
 use crate::now::Now;
 use crate::platform::RunningNode;
 
@@ -31,6 +34,10 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
         violation.map(|it| it.to_string()).or_else(|| render::template_conflict(&cluster.spec))
     {
         plan.rejections.push(Rejection { reason: ClusterReason::InvalidSpec, message });
+        return plan;
+    }
+    if let Some(rejection) = bucket_change::refusal(cluster, observed) {
+        plan.rejections.push(rejection);
         return plan;
     }
     let (declared, max_brokers) = (cluster.spec.node_count(), observed.limits.max_brokers);

@@ -63,6 +63,7 @@ impl Model {
             is_voter: true,
             is_controller: node.id == 0,
             drain: DrainMode::None,
+            scaling: None,
             is_drained: false,
             drain_blockers: Vec::new(),
             leaders: 10 - node.id,

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use client::admin::{BrokerDetails, DrainMode};
+use client::admin::{BrokerDetails, DrainMode, Scaling};
 use crds::Cluster;
 use crds::cluster::{BrokerState, BrokerStatus, ClusterReason};
 
@@ -35,8 +35,8 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
     let is_cancelled =
         |node: &&RunningNode| !node.is_leaving && is_leaving(cluster, node, &observed.kafka);
     if let Some(RunningNode { id, .. }) = running.nodes.iter().find(is_cancelled) {
-        // Request the rebalance first; the drain holds it back. Once the drain is cancelled,
-        // nothing would tell a restarted operator that a rebalance is due.
+        // Request the rebalance first; the drain holds it back. Below feature level 11, nothing
+        // would tell a restarted operator that it is due.
         return Ok(NextSteps::new(
             vec![Step::Balance, Step::CancelDrain(*id)],
             format!("the removal of node {id} was cancelled"),
@@ -73,7 +73,7 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
         return Ok(NextSteps::new(steps, progress));
     }
     let is_stable = running.nodes.iter().all(|node| node.is_ready() && !node.is_outdated);
-    if is_stable && kafka.imbalance > 0 {
+    if is_stable && kafka.is_balance_due {
         let progress = "moving replicas to the new nodes".to_owned();
         return Ok(NextSteps::new(vec![Step::Balance], progress));
     }
@@ -154,30 +154,47 @@ pub(super) fn has_pending_drain(running: &RunningBrokers, quorum: &QuorumStatus)
     !running.node_ids(|node| node.is_leaving).all(is_draining)
 }
 
-/// Whether a new broker is waiting for a rebalance: it has no replicas while others do.
+/// Whether a broker has not been part of a rebalance since it was added.
+pub(super) fn has_joining_broker(running: &RunningBrokers, quorum: &QuorumStatus) -> bool {
+    targets(running, quorum).any(|it| it.scaling == Some(Scaling::Joining))
+}
+
+/// Whether a broker has no replicas while others do. Below feature level 11, only that marks a new one.
 pub(super) fn has_empty_broker(running: &RunningBrokers, quorum: &QuorumStatus) -> bool {
-    let is_empty = |it: &BrokerDetails| {
-        it.replicas == 0 && !it.is_fenced && !it.is_cordoned && it.drain == DrainMode::None
-    };
-    let mut brokers = running.node_ids(|node| node.is_broker && !node.is_leaving);
-    brokers.any(|id| quorum.broker(id).is_some_and(is_empty))
+    targets(running, quorum).any(|it| it.replicas == 0)
         && quorum.brokers.iter().any(|it| it.replicas > 1)
 }
 
+/// Returns the brokers to which a rebalance can move replicas.
+fn targets<'a>(
+    running: &'a RunningBrokers,
+    quorum: &'a QuorumStatus,
+) -> impl Iterator<Item = &'a BrokerDetails> {
+    let staying = running.node_ids(|node| node.is_broker && !node.is_leaving);
+    staying.filter_map(|id| quorum.broker(id)).filter(|it| {
+        !it.is_fenced && !it.is_cordoned && it.degraded.is_none() && it.drain == DrainMode::None
+    })
+}
+
 /// Whether a node is leaving. After a cancelled scale-down, it counts as leaving until its drain
-/// has ended, because only the status distinguishes that drain from one that a user started.
+/// has ended. A drain that a user started does not count.
 pub(super) fn is_leaving(
     cluster: &Cluster,
     node: &RunningNode,
     kafka: &Result<KafkaState, AdminError>,
 ) -> bool {
+    // The status stands in for brokers that do not respond, or are below feature level 11.
     let reported = cluster.status.as_ref().map(|it| it.brokers.as_slice()).unwrap_or_default();
     let was_leaving =
         reported.iter().any(|it| it.id == node.id && it.state == BrokerState::Leaving);
-    let is_draining = |kafka: &KafkaState| {
-        kafka.quorum.broker(node.id).is_some_and(|it| it.drain == DrainMode::All)
+    let is_being_removed = |it: &BrokerDetails| {
+        it.drain == DrainMode::All && (was_leaving || it.scaling == Some(Scaling::Leaving))
     };
-    node.is_leaving || (was_leaving && kafka.as_ref().map_or(true, is_draining))
+    node.is_leaving
+        || match kafka {
+            Ok(kafka) => kafka.quorum.broker(node.id).is_some_and(is_being_removed),
+            Err(_) => was_leaving,
+        }
 }
 
 /// Whether a broker is still registered although its pod was removed. A broker that still has

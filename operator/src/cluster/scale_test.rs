@@ -45,6 +45,7 @@ fn with_nodes(count: i32, declared: i32, replicas: i32) -> Observed {
         is_voter: id < 3,
         is_controller: id == 0,
         drain: DrainMode::None,
+        scaling: None,
         is_drained: false,
         drain_blockers: Vec::new(),
         leaders: 0,
@@ -378,11 +379,35 @@ fn undeclared_nodes_with_replicas_are_reported() {
 fn new_nodes_are_rebalanced_once_all_nodes_are_ready() {
     let mut observed = five_nodes(5, 0);
     if let Ok(kafka) = &mut observed.kafka {
-        kafka.imbalance = 12;
+        kafka.is_balance_due = true;
     }
     assert_eq!(next_steps(&cluster(&[]), &observed).map(|it| it.steps), Ok(vec![Step::Balance]));
     if let Some(running) = &mut observed.running {
         running.nodes[4].process = ProcessState::NotReady;
     }
     assert_eq!(next_steps(&cluster(&[]), &observed), Ok(NextSteps::default()));
+}
+
+#[test]
+fn the_brokers_tell_a_cancelled_removal_from_a_drain_by_hand() {
+    for (scaling, expected) in
+        [(Some(Scaling::Leaving), vec![Step::Balance, Step::CancelDrain(4)]), (None, Vec::new())]
+    {
+        let mut observed = five_nodes(5, 0);
+        let broker = &mut observed.kafka.as_mut().unwrap().quorum.brokers[4];
+        (broker.drain, broker.scaling) = (DrainMode::All, scaling);
+        assert_eq!(next_steps(&cluster(&[]), &observed).unwrap().steps, expected);
+    }
+}
+
+#[test]
+fn a_new_broker_waits_for_its_share_although_it_has_replicas() {
+    let Observed { running: Some(running), kafka: Ok(mut kafka), .. } = five_nodes(5, 0) else {
+        unreachable!()
+    };
+    assert!(!has_joining_broker(&running, &kafka.quorum));
+    kafka.quorum.brokers[4].scaling = Some(Scaling::Joining);
+    assert!(has_joining_broker(&running, &kafka.quorum));
+    kafka.quorum.brokers[4].is_cordoned = true;
+    assert!(!has_joining_broker(&running, &kafka.quorum), "no rebalance would end its wait");
 }

@@ -1,11 +1,11 @@
 //! Computes the status of a Cluster. Performs no I/O.
 
-use crds::cluster::{
-    BROKER_DEGRADED, BrokerState, BrokerStatus, CONSOLE_READY, ClusterReason, FINALIZE_PENDING,
-    NODE_SHARED, RACK_UNKNOWN, RESTART_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING,
-    UPGRADE_AVAILABLE, VOLUME_AT_RISK,
+use crds::cluster::{BrokerState, BrokerStatus, ClusterReason};
+use crds::conditions::{
+    self, BROKER_DEGRADED, CONSOLE_READY, Condition, FINALIZE_PENDING, NODE_SHARED, RACK_UNKNOWN,
+    READY, RECONCILING, RESTART_PENDING, ROLLOUT_BLOCKED, STALLED, STORAGE_DIFFERS,
+    STORAGE_PENDING, UPGRADE_AVAILABLE, VOLUME_AT_RISK,
 };
-use crds::conditions::{self, Condition, READY, RECONCILING, STALLED};
 use crds::{Cluster, ClusterStatus};
 
 use super::{Observed, Outcome, Plan, copied_volumes, scale, upgrade};
@@ -97,6 +97,8 @@ pub fn status(
     let expansion = observed.running.as_ref().and_then(|it| it.pending_expansion.clone());
     let expansion = expansion.map(|message| (ClusterReason::NotYetGrown, message));
     set_or_clear(&mut status, cluster, STORAGE_PENDING, expansion, now);
+    let difference = observed.running.as_ref().and_then(|it| it.storage_difference.clone());
+    set_or_clear(&mut status, cluster, STORAGE_DIFFERS, difference, now);
     let rack = observed.running.as_ref().and_then(|it| it.rack_unknown.clone());
     set_or_clear(
         &mut status,
@@ -159,7 +161,7 @@ fn deleted_claims(nodes: &[RunningNode]) -> Option<(ClusterReason, String)> {
 }
 
 /// Sets a condition to `True` if `cause` is given, and removes it otherwise.
-fn set_or_clear(
+pub(super) fn set_or_clear(
     status: &mut ClusterStatus,
     cluster: &Cluster,
     type_: &str,
@@ -258,7 +260,8 @@ fn ready_reason(
         let detail = outcome.failure.as_ref().map(|it| format!("; {}", it.message));
         return (node_loss.reason, node_loss.message.clone() + &detail.unwrap_or_default());
     }
-    if let Some(failure) = &outcome.failure {
+    let refusal = plan.rejections.iter().find(|it| it.reason == ClusterReason::ChangeRefused);
+    if let Some(failure) = outcome.failure.as_ref().or(refusal) {
         return (failure.reason, failure.message.clone());
     }
     match observed.running.as_ref().and_then(|it| it.failure.as_ref()) {
@@ -390,6 +393,9 @@ fn set_conditions(
         | R::NotYetRestarted
         | R::CannotBeMissed
         | R::NotYetGrown
+        | R::CannotShrink
+        | R::OtherStorageClass
+        | R::SingleReplica
         | R::NewerImage
         | R::Soaking
         | R::OutOfMemory
@@ -418,7 +424,7 @@ fn set_conditions(
         // The cluster stays available during these operations.
         R::Rolling | R::Draining | R::AddressPending => (true, true, false),
         R::Creating | R::BrokerDown | R::Deleting => (false, true, false),
-        R::ScaleDownRefused => (status.ready_replicas > 0, false, true),
+        R::ScaleDownRefused | R::ChangeRefused => (status.ready_replicas > 0, false, true),
         R::Hibernated => (false, status.ready_replicas > 0, false),
         R::NodeLost
         | R::NotEnoughBrokers

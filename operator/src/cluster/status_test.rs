@@ -198,10 +198,10 @@ fn status_says_whether_and_up_to_when_a_restore_would_work() {
         let new = status(&cluster, &observed, &Plan::default(), &Outcome::default(), NOW);
         let new = cluster.status.insert(new);
         assert_eq!(
-            conditions::get(&new.conditions, crds::cluster::TIERED_STORAGE_READY).unwrap().reason,
+            conditions::get(&new.conditions, conditions::TIERED_STORAGE_READY).unwrap().reason,
             "BucketPending"
         );
-        let condition = conditions::get(&new.conditions, crds::cluster::RESTORABLE).unwrap();
+        let condition = conditions::get(&new.conditions, conditions::RESTORABLE).unwrap();
         format!(
             "{:?} {}{}",
             condition.status,
@@ -226,7 +226,7 @@ fn bucket_errors_name_cluster_fields_instead_of_broker_settings() {
         let bucket = Some(report.map(str::to_owned).map_err(str::to_owned));
         let observed = Observed { bucket, ..one_broker(false) };
         let status = status(&cluster, &observed, &Plan::default(), &Outcome::default(), NOW);
-        let matching = conditions::get(&status.conditions, crds::cluster::TIERED_STORAGE_READY)
+        let matching = conditions::get(&status.conditions, conditions::TIERED_STORAGE_READY)
             .expect("the condition is set");
         format!("{:?} {} {}", matching.status, matching.reason, matching.message)
     };
@@ -265,4 +265,35 @@ fn dedicated_controller_is_ready_with_its_pod() {
     let status = status(&tiered_cluster(), &observed, &Plan::default(), &Outcome::default(), NOW);
     assert_eq!(status.brokers[1].state, BrokerState::Ready);
     assert_eq!(status.ready_replicas, 1);
+}
+
+#[test]
+fn a_bucket_can_be_left_only_while_it_is_known_to_be_unused() {
+    const URL: &str = "s3://ordres/c";
+    // What the status says, what the brokers say, and whether removing the bucket is refused.
+    for (recorded, has_tiered_records, is_refused) in [
+        (Some(false), Some(false), false),
+        (Some(false), None, false),
+        (None, Some(false), false),
+        (Some(false), Some(true), true),
+        (Some(true), Some(false), true),
+        (None, None, true),
+    ] {
+        let bucket = recorded.map(|it| serde_json::json!({ "url": URL, "inUse": it }));
+        let cluster: Cluster = serde_json::from_value(serde_json::json!({
+            "metadata": {}, "spec": { "storage": { "size": "1Gi" } },
+            "status": { "clusterId": "id", "bucket": bucket },
+        }))
+        .unwrap();
+        let mut observed = one_broker(false);
+        let running = observed.running.as_mut().unwrap();
+        (running.bucket, running.is_synced) = (Some(URL.to_owned()), false);
+        observed.kafka.as_mut().unwrap().has_tiered_records = has_tiered_records;
+        let now = Now { wall_ms: 0, tick: Duration::ZERO };
+        let plan = crate::cluster::plan(&cluster, &observed, now);
+        assert_eq!(plan.steps.is_empty(), is_refused, "{recorded:?} {has_tiered_records:?}");
+        let new = status(&cluster, &observed, &plan, &Outcome::default(), now);
+        let stalled = conditions::get(&new.conditions, STALLED).map(|it| it.reason.as_str());
+        assert_eq!(stalled, is_refused.then_some("ChangeRefused"));
+    }
 }

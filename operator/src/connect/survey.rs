@@ -1,8 +1,7 @@
 //! Asks the workers for what a Connect's status reports. If a request fails, its part stays as it is.
 
-use crds::conditions::{self, Condition};
+use crds::conditions::{self, Condition, SECURED};
 use crds::connect::ConnectReason;
-use crds::security::SECURED;
 use crds::{Connect, ConnectStatus, Kind};
 use futures_util::future::join_all;
 

@@ -6,10 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use client::{Admin, TopicPartition};
-use crds::conditions::{self, Condition, ConditionStatus};
-use crds::connect::connector::{
-    ConnectorOffset, ConnectorReason, DesiredConnectorState, PROGRESSING,
-};
+use crds::conditions::{self, Condition, ConditionStatus, PROGRESSING};
+use crds::connect::connector::{ConnectorOffset, ConnectorReason, DesiredConnectorState};
 use futures_util::future::join_all;
 
 use super::{Context, Problem, group, status};

@@ -11,7 +11,8 @@
 //!
 //! The group coordinator provides the exactly-once guarantee: it writes a reset's offsets and token
 //! to `__consumer_offsets` in one record batch. This module checks the group's reset history before
-//! it resolves a target, and retries a reset with the same token as often as needed.
+//! it resolves a target, and retries a reset with the same token as often as needed. That history has only the recent
+//! resets that ran on this cluster, so `tokens.rs` also records every token in the group's settings.
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,7 @@ mod plan;
 mod queue;
 mod resolve;
 mod status;
+mod tokens;
 
 pub use apply::apply;
 pub use lag::{Progress, summarize_lag};
@@ -38,7 +40,6 @@ pub use plan::plan;
 pub(crate) use plan::plan_wait_for_topic;
 pub use queue::ObservedQueue;
 pub use resolve::resolve;
-pub(crate) use status::LAG_HEALTHY;
 pub use status::{needs_update, status};
 
 /// The observed state of a group.
@@ -53,6 +54,8 @@ pub struct Observed {
     pub positions: BTreeMap<TopicPartition, Position>,
     /// The inputs for planning an unfinished reset; `None` if there is none.
     pub reset: Option<ObservedReset>,
+    /// The tokens that the group has seen; `None` without a reset, or if the brokers record none.
+    pub tokens: Option<config::ResetTokens>,
     /// Whether a member has committed its old offsets again since the reset.
     pub is_overwritten: bool,
     /// Set while the resource declares a queue, or has yet to remove its settings.
@@ -67,6 +70,7 @@ impl Observed {
             group: None,
             positions: BTreeMap::new(),
             reset: None,
+            tokens: None,
             is_overwritten: false,
             queue: None,
         }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::{GroupDescription, GroupKind, OffsetSpec};
 use client::{Admin, Isolation, TopicPartition};
+use config::reset_tokens::TokenState;
 use crds::ConsumerGroup;
 use crds::consumer_group::{GroupState, GroupType, Reset, ResetPhase};
 
 use super::plan::unfinished_reset;
-use super::{Observed, ObservedGroup, ObservedReset, Position, matching_reset, queue};
+use super::{Observed, ObservedGroup, ObservedReset, Position, matching_reset, queue, tokens};
 use crate::cluster::ClusterState;
 use crate::kafka::{AdminError, saturating_i32, topics};
 use crate::now::{Now, parse_rfc3339};
@@ -32,6 +33,7 @@ pub async fn observe(
         group: None,
         positions: BTreeMap::new(),
         reset: None,
+        tokens: None,
         is_overwritten: false,
         queue: None,
     };
@@ -39,6 +41,7 @@ pub async fn observe(
     let id = group.group_id();
     observed.group = admin.describe_group(&id).await?.map(summarize);
     observed.queue = queue::observe(group, &admin).await?;
+    observed.tokens = tokens::observe(group, &admin).await?;
     let mut share_offsets = BTreeMap::new();
     let committed = if observed.group.as_ref().is_some_and(|it| it.kind == GroupType::Share) {
         share_offsets = admin.share_jobs(&id).await?;
@@ -185,9 +188,13 @@ async fn observe_reset(
     now: Now,
 ) -> Result<ObservedReset, AdminError> {
     let last = group.status.as_ref().and_then(|status| status.last_reset.as_ref());
-    let started_ms = matching_reset(last, &reset.token)
-        .and_then(|it| parse_rfc3339(&it.started_at))
-        .unwrap_or(now.wall_ms);
+    let started_ms = match tokens::state(observed, &reset.token) {
+        Some(TokenState::Pending { since_ms }) => since_ms,
+        Some(TokenState::Complete | TokenState::Rejected) | None => {
+            let reported = matching_reset(last, &reset.token);
+            reported.and_then(|it| parse_rfc3339(&it.started_at)).unwrap_or(now.wall_ms)
+        }
+    };
     let id = group.group_id();
     let mut state = ObservedReset { started_ms, ..ObservedReset::default() };
     state.result = admin.find_group_reset(&id, &reset.token).await?;

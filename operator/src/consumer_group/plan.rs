@@ -1,15 +1,16 @@
 //! Decides whether a group's reset may run, and plans its deletion. Performs no I/O.
 
 use client::admin::GroupReset;
-use crds::ConsumerGroup;
+use config::reset_tokens::TokenState;
 use crds::consumer_group::WhenActive;
 use crds::consumer_group::{
     GroupDeletionPolicy, GroupReason, GroupState, GroupType, Reset, ResetPhase,
 };
+use crds::{ConsumerGroup, ResourcePolicy as _};
 
 use super::{
     Observed, ObservedReset, OffsetChanges, Plan, Rejection, ResetPlan, Step, matching_reset,
-    queue, resolve,
+    queue, resolve, tokens,
 };
 use crate::cluster::ClusterState;
 use crate::now::Now;
@@ -73,6 +74,7 @@ pub fn plan(group: &ConsumerGroup, observed: &Observed, now: Now) -> Plan {
         _ if observed.is_overwritten => with_reset(ResetPlan::Overwritten),
         _ => Plan::default(),
     };
+    tokens::record(&mut plan, group, observed, now.wall_ms);
     plan.steps.splice(..0, queue_steps);
     plan
 }
@@ -86,6 +88,9 @@ fn plan_reset(
 ) -> Plan {
     if let Some(result) = &state.result {
         return with_reset(ResetPlan::Complete(result.previous.clone()));
+    }
+    if let Some(ended) = earlier_end(reset, observed, state, now) {
+        return with_reset(ended);
     }
     if reset.must_exist && group.spec.queue.is_none() && !exists(observed) {
         return reject_reset(format!(
@@ -117,6 +122,23 @@ fn plan_reset(
     }
 }
 
+/// Returns the result of a reset whose token the brokers know, if it must not run any more.
+fn earlier_end(
+    reset: &Reset,
+    observed: &Observed,
+    state: &ObservedReset,
+    now: Now,
+) -> Option<ResetPlan> {
+    match tokens::state(observed, &reset.token)? {
+        _ if reset.dry_run => None,
+        TokenState::Complete => Some(ResetPlan::Complete(std::collections::BTreeMap::new())),
+        TokenState::Rejected => Some(ResetPlan::Rejected(
+            "this token was rejected earlier, and never runs; hint: set a new token".to_owned(),
+        )),
+        TokenState::Pending { .. } => deadline_error(reset, state, now).map(ResetPlan::Rejected),
+    }
+}
+
 /// If `plan` rejects a reset that names a missing topic, returns a plan that leaves the reset undecided.
 pub(crate) fn plan_wait_for_topic(
     group: &ConsumerGroup,
@@ -141,11 +163,16 @@ fn deadline_error(reset: &Reset, state: &ObservedReset, now: Now) -> Option<Stri
         },
         None => DEFAULT_DEADLINE_MS,
     };
-    (now.wall_ms.saturating_sub(state.started_ms) >= deadline_ms).then(|| {
-        "the members did not leave before the deadline; hint: stop them and set a new token, or \
-         use whenActive: Fence"
-            .to_owned()
-    })
+    let message = match reset.when_active {
+        WhenActive::Wait => {
+            "the members did not leave before the deadline; hint: stop them and set a new token, or \
+             use whenActive: Fence"
+        }
+        WhenActive::Fail | WhenActive::Fence => {
+            "the reset could not run before its deadline; hint: set a new token"
+        }
+    };
+    (now.wall_ms.saturating_sub(state.started_ms) >= deadline_ms).then(|| message.to_owned())
 }
 
 fn plan_apply(group: &ConsumerGroup, reset: &Reset, fence: bool, changes: OffsetChanges) -> Plan {
@@ -172,6 +199,7 @@ fn plan_deletion(group: &ConsumerGroup, observed: &Observed) -> Plan {
     }
     match &observed.cluster {
         ClusterState::NotFound | ClusterState::Denied(_) => release(None),
+        ClusterState::NotReady(_) if !group.has_managed() => release(None),
         ClusterState::NotReady(message) => reject(GroupReason::ClusterNotReady, message.clone()),
         ClusterState::Ready { .. } => match &observed.group {
             None => release(None),

@@ -104,12 +104,13 @@ impl ObservedQueue {
         let millis = |span: Span| span.millis().unwrap_or(i64::MAX).to_string();
         let start =
             queue.start_from.map(|it| if it == Position::Earliest { "earliest" } else { "latest" });
+        let is_paused = queue.is_paused();
         let desired = [
             ("share.record.lock.duration.ms", queue.lock_duration.map(millis)),
             ("klamm.share.retry.backoff.ms", queue.retry.clone().map(|it| millis(it.after))),
             ("klamm.share.retry.backoff.max.ms", queue.retry.and_then(|it| it.max).map(millis)),
             ("klamm.share.delivery.delay.ms", queue.delay.map(millis)),
-            ("klamm.share.paused", queue.suspended.filter(|it| *it).map(|it| it.to_string())),
+            ("klamm.share.paused", is_paused.then(|| "true".to_owned())),
             ("share.delivery.count.limit", queue.delivery_limit.map(|it| it.to_string())),
             ("share.auto.offset.reset", start.map(str::to_owned)),
             (
@@ -209,7 +210,7 @@ pub(super) fn ready_message(group: &ConsumerGroup, observed: &Observed) -> &'sta
         Some(_) if observed.positions.is_empty() && !starts_earliest(group) => {
             "the queue will skip the jobs that are sent before its first worker; hint: set spec.queue.topics"
         }
-        Some(queue) if queue.suspended == Some(true) => "the queue is suspended",
+        Some(queue) if queue.is_paused() => "the queue is suspended",
         Some(_) | None => "",
     }
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use client::TopicPartition;
-use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
+use crds::conditions::{
+    self, ACTIVE, Condition, ConditionStatus, LAG_HEALTHY, READY, RECONCILING, RESET_COMPLETE,
+    RESET_PENDING, STALLED,
+};
 use crds::consumer_group::{
     GroupReason, GroupState, LastReset, Reset, ResetMove, ResetPhase, WhenActive,
 };
@@ -20,12 +23,6 @@ use crate::now::{Now, rfc3339};
 const MAX_PLAN_ENTRIES: usize = 64;
 /// The default time without a commit after which a group with lag counts as stalled.
 const DEFAULT_STALL_MS: i64 = 600_000;
-
-const ACTIVE: &str = "Active";
-/// The condition that a group's lag is within the limits in its spec.
-pub(crate) const LAG_HEALTHY: &str = "LagHealthy";
-const RESET_PENDING: &str = "ResetPending";
-const RESET_COMPLETE: &str = "ResetComplete";
 
 /// Returns the status after a reconcile. `observed` is the state after the steps were applied, and
 /// `progressed_ms` is when a committed offset last changed (see [`super::Progress`]).

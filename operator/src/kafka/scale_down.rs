@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{BrokerDetails, DrainMode};
+use client::admin::{BrokerDetails, Scaling};
 use client::cluster::split_address;
 use client::{Admin, Error, TopicPartition};
 
@@ -60,8 +60,8 @@ pub async fn drain(admin: &Admin, leaving: &BTreeSet<i32>) -> Result<Option<Stri
     let brokers = admin.describe_brokers().await?;
     let (draining, remaining): (Vec<_>, Vec<_>) =
         brokers.iter().partition(|broker| leaving.contains(&broker.id));
-    for broker in draining.iter().filter(|broker| broker.drain != DrainMode::All) {
-        admin.drain_broker(broker.id, DrainMode::All).await?;
+    for broker in draining.iter().filter(|broker| broker.scaling != Some(Scaling::Leaving)) {
+        admin.drain_for_removal(broker.id).await?;
     }
     let replicas: i32 = draining.iter().map(|broker| broker.replicas).sum();
     if replicas > 0 {

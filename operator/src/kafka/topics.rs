@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::placement;
-use client::{Admin, TopicPartition};
+use client::admin::{OffsetSpec, placement};
+use client::{Admin, Isolation, TopicPartition};
 
 use super::{AdminError, RejectionKind, saturating_i32};
 
@@ -79,6 +79,28 @@ pub(crate) async fn deleted_sizes(admin: &Admin) -> Result<Vec<(String, TopicSiz
         (it.name.to_string(), TopicSize { partitions: it.partitions, retention_bytes })
     });
     Ok(sizes.collect())
+}
+
+/// Whether any partition has records in the bucket.
+pub(crate) async fn has_tiered_records(admin: &Admin) -> Result<bool, AdminError> {
+    let topics = admin.topics(None).await?.topics;
+    let partitions = topics.iter().flat_map(|(name, topic)| {
+        topic.partitions.keys().map(move |index| TopicPartition::new(name, *index))
+    });
+    let partitions: BTreeSet<TopicPartition> = partitions.collect();
+    let offsets =
+        admin.list_offsets(OffsetSpec::LatestTiered, &partitions, Isolation::Uncommitted).await?;
+    Ok(offsets.values().any(|it| it.offset >= 0))
+}
+
+/// Returns the users' topics of which a partition has one replica.
+pub(crate) async fn single_replica(admin: &Admin) -> Result<Vec<String>, AdminError> {
+    let mut topics = admin.topics(None).await?.topics;
+    topics.retain(|name, topic| {
+        !crds::topic::INTERNAL_TOPICS.contains(&name.as_str())
+            && topic.partitions.values().any(|it| it.replicas.len() == 1)
+    });
+    Ok(topics.into_keys().collect())
 }
 
 /// Returns the non-internal topic with the highest replication factor, and that factor after ongoing

@@ -16,9 +16,7 @@ use std::time::Duration;
 
 use client::connection::Observer;
 use collectors::{Chapter, Histogram, Program, Section, rows};
-use crds::cluster::{RESTART_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING, TIERED_STORAGE_READY};
-use crds::conditions::{ConditionStatus, READY, RECONCILING, STALLED, get};
-use crds::connect::connector::PROGRESSING;
+use crds::conditions::{ConditionStatus, READY, Severity, get};
 use crds::{Condition, Key, Kind};
 use world::ResourceUsage;
 use world::TaskSupervisor;
@@ -28,13 +26,11 @@ use super::Kubernetes;
 use super::lease::Leadership;
 use super::requests::RequestCounts;
 use super::watch::Triggers;
-use crate::consumer_group::LAG_HEALTHY;
 use crate::now::Now;
 use crate::platform::Resources;
 use crate::reconcile::{Pass, Requeue};
 
-/// The maximum number of unhealthy conditions that are reported by resource name, those of Clusters
-/// first.
+/// The maximum number of unhealthy conditions that are reported by resource name.
 const MAX_CONDITION_SERIES: usize = 200;
 /// The maximum number of slow reconciles that are reported by resource name.
 const MAX_SLOW_SERIES: usize = 10;
@@ -189,10 +185,11 @@ const SECTIONS: &[Section<Snapshot>] = &[
                 }
             };
 
-            /// 1 for each unhealthy condition: any condition of a Cluster, and `Stalled`, `Progressing` or
-            /// `LagHealthy` of other resources. At most 200 series, Clusters first.
+            /// 1 for each condition that reports a problem of at least the severity Notice; see the resource
+            /// reference. At most 200 series: critical ones first, and then those of Clusters.
             Gauge operator_condition(resource, type, reason) = |snapshot, out| {
-                for (key, condition) in unhealthy_conditions(&snapshot.resources).take(MAX_CONDITION_SERIES) {
+                let now_ms = snapshot.kubernetes.world.clock.wall_ms();
+                for (key, condition) in unhealthy_conditions(&snapshot.resources, now_ms) {
                     out.add(&[&key.to_string(), &condition.type_, &condition.reason], 1u64);
                 }
             };
@@ -348,25 +345,15 @@ fn not_ready(resources: &Resources) -> BTreeMap<(Kind, &str), u64> {
     counts
 }
 
-/// Returns the unhealthy conditions of all resources.
-fn unhealthy_conditions(resources: &Resources) -> impl Iterator<Item = (&Key, &Condition)> {
+/// Returns the conditions that get a series.
+fn unhealthy_conditions(resources: &Resources, now_ms: i64) -> Vec<(&Key, &Condition)> {
+    let severity = |(key, condition): &(&Key, &Condition)| condition.severity(key.kind, now_ms);
     let all = resources.iter().flat_map(|(key, resource)| {
         resource.conditions().iter().map(move |condition| (key, condition))
     });
-    all.filter(|(key, condition)| is_unhealthy(key.kind, condition))
-}
-
-fn is_unhealthy(kind: Kind, condition: &Condition) -> bool {
-    let healthy = match (kind, condition.type_.as_str()) {
-        (Kind::Cluster, READY | TIERED_STORAGE_READY)
-        | (Kind::ConsumerGroup, LAG_HEALTHY)
-        | (Kind::Connector, PROGRESSING) => ConditionStatus::True,
-        (_, STALLED)
-        | (Kind::Cluster, RECONCILING | RESTART_PENDING | ROLLOUT_BLOCKED | STORAGE_PENDING) => {
-            ConditionStatus::False
-        }
-        _ => return false,
-    };
-    // `Unknown` does not count as unhealthy.
-    condition.status != healthy && condition.status != ConditionStatus::Unknown
+    let mut unhealthy: Vec<_> = all.filter(|it| severity(it) >= Some(Severity::Notice)).collect();
+    // The resources are ordered by kind, and the sort is stable.
+    unhealthy.sort_by_key(|it| severity(it) != Some(Severity::Critical));
+    unhealthy.truncate(MAX_CONDITION_SERIES);
+    unhealthy
 }

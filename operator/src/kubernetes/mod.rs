@@ -37,7 +37,7 @@ use crate::kafka::AdminError;
 use crate::now::Now;
 use crate::platform::{
     BrokerFailure, Event, Limits, Platform, PlatformError, PlatformFuture, Resources,
-    RunningBrokers, RunningNode,
+    RunningBrokers, RunningNode, VolumeState,
 };
 use crate::reconcile::Requeue;
 use crate::security::SecurityPlatform;
@@ -108,8 +108,8 @@ pub(crate) struct Kubernetes {
     rejected: rejected::RejectedObjects,
     /// The image pull Secrets of new Clusters.
     pull_secrets: Vec<String>,
-    /// Rejected volume expansions by claim UID: the requested size, and the earliest time to retry.
-    rejected_expansions: RefCell<BTreeMap<String, (String, Duration)>>,
+    /// Rejected volume expansions by claim UID.
+    rejected_expansions: RefCell<BTreeMap<String, volumes::RejectedExpansion>>,
     reclaim_attempts: volumes::reclaim_policy::Attempts,
     /// The counters for `/metrics`.
     stats: Stats,
@@ -246,7 +246,14 @@ impl Platform for Kubernetes {
         cluster: &'a Cluster,
         node: &'a RunningNode,
     ) -> PlatformFuture<'a, Option<String>> {
-        Box::pin(self.dry_run_pod(cluster, node))
+        Box::pin(async move {
+            if node.volume == VolumeState::OtherClass
+                && let Some(reason) = self.check_class(cluster, node).await?
+            {
+                return Ok(Some(reason));
+            }
+            self.dry_run_pod(cluster, node).await
+        })
     }
 
     fn restart_node<'a>(
@@ -255,7 +262,12 @@ impl Platform for Kubernetes {
         node: &'a RunningNode,
     ) -> PlatformFuture<'a, ()> {
         let pod = pod_ref(cluster, node);
-        Box::pin(async move { self.writer.delete(&pod).await })
+        Box::pin(async move {
+            if node.volume == VolumeState::OtherClass {
+                self.discard_volume(cluster, node).await?;
+            }
+            self.writer.delete(&pod).await
+        })
     }
 
     fn remove_volume<'a>(&'a self, cluster: &'a Cluster, id: i32) -> PlatformFuture<'a, ()> {

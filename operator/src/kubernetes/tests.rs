@@ -19,6 +19,7 @@ use crate::Reconciler;
 use crate::now::Now;
 use crate::platform::Platform;
 
+mod classes;
 mod console;
 mod listeners;
 mod metrics;

@@ -8,6 +8,7 @@
 
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use crds::{Cluster, Key, Kind, Resource};
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
@@ -145,28 +146,45 @@ impl Writer {
 
     /// Deletes a managed object, with a UID precondition so that a replacement is not deleted.
     pub(super) async fn delete(&self, object: &dyn Object) -> Result<(), PlatformError> {
-        self.delete_with_grace(object, None).await
+        self.delete_with(object, DeleteParams::background()).await
+    }
+
+    /// Deletes an object but not its dependents, and waits until its name is free.
+    pub(super) async fn delete_orphaning(
+        &self,
+        object: &dyn Object,
+        clock: &dyn world::Clock,
+    ) -> Result<(), PlatformError> {
+        const POLL_INTERVAL: Duration = Duration::from_millis(100);
+        const MAX_POLLS: usize = 100;
+        self.delete_with(object, DeleteParams::orphan()).await?;
+        let (kind, name) = (object.kind(), object.name());
+        for _ in 0..MAX_POLLS {
+            let live = self.api(object)?.get_opt(name).await;
+            let live = live.map_err(|error| api_error(kind, name, &error))?;
+            if live.is_none_or(|it| it.uid() != object.uid()) {
+                return Ok(());
+            }
+            clock.sleep(POLL_INTERVAL).await;
+        }
+        Err(PlatformError::Failed(format!("{kind} {name} is being recreated")))
     }
 
     /// Deletes a pod without a grace period, for a node that cannot confirm its termination.
     pub(super) async fn force_delete(&self, pod: &dyn Object) -> Result<(), PlatformError> {
-        self.delete_with_grace(pod, Some(0)).await
+        self.delete_with(pod, DeleteParams::background().grace_period(0)).await
     }
 
-    async fn delete_with_grace(
+    async fn delete_with(
         &self,
         object: &dyn Object,
-        grace: Option<u32>,
+        parameters: DeleteParams,
     ) -> Result<(), PlatformError> {
         let kind = object.kind();
         let _permit = self.write_permit().await?;
         let name = object.name();
         let uid = object.uid().map(str::to_owned);
-        let parameters = DeleteParams {
-            preconditions: Some(Preconditions { uid, resource_version: None }),
-            grace_period_seconds: grace,
-            ..DeleteParams::background()
-        };
+        let parameters = parameters.preconditions(Preconditions { uid, resource_version: None });
         match self.api(object)?.delete(name, &parameters).await {
             Ok(_) => {
                 tracing::info!(resource = %object.log_name(), "deleted");

@@ -44,7 +44,8 @@ pub(crate) fn definition(mirror: &Mirror, cluster: &Cluster) -> Result<MirrorSpe
             .map_err(|error| (MirrorReason::Refused, format!("spec.rateLimit: {error}")))?,
         replication_factor: spec.replicas.and_then(|it| i16::try_from(it).ok()),
         follow_log_start: spec.follow_log_start,
-        adopt_existing: spec.adopt_existing,
+        adopt_existing: spec.adopt_existing
+            || spec.existing == Some(crds::topic::ExistingPolicy::Adopt),
     })
 }
 

@@ -1,8 +1,10 @@
 //! Tells a cluster's brokers which resources declare and protect which objects (ADR 0043).
 //!
 //! This runs before the Cluster's dependent resources are reconciled, so the brokers know a declaration before anything
-//! is done for it. It also notices resources that went away without a finalizer, or while no operator ran.
+//! is done for it. It also notices resources that went away without a finalizer, or while no operator ran, and
+//! gives a resource the status that it has lost.
 
+mod memory;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,8 @@ pub(crate) enum Standing<'a> {
     Accepted,
     /// The object is someone else's.
     Refused(&'a str),
+    /// The resource has lost its status, and must not be reconciled until it has it back.
+    Restoring,
 }
 
 /// The owners that one cluster has recorded.
@@ -48,6 +52,10 @@ pub(crate) struct Owners {
     resources: ResourceMap,
     pipeline_objects: Vec<Object>,
     refusals: BTreeMap<Object, (Owner, String)>,
+    /// Whether the brokers keep the owners' memory.
+    has_memory: bool,
+    /// The objects whose owners lacked their status at the last update.
+    restoring: BTreeSet<Object>,
 }
 
 /// A cluster whose brokers respond.
@@ -70,6 +78,9 @@ impl Owners {
         let identity = (target.id.to_owned(), cluster.metadata.generation);
         let mut changed = BTreeSet::new();
         let reloads = previous.as_ref().map_or(0, |it| it.reloads);
+        let snapshot = resources.snapshot(Some(target.key));
+        let replaced = previous.as_ref().map(|it| replaced_objects(&it.resources, &snapshot));
+        let replaced = replaced.unwrap_or_default();
         let mut owners = match previous
             .filter(|it| it.identity == identity && now < it.reload_at && it.recorded.is_some())
         {
@@ -84,6 +95,8 @@ impl Owners {
                     identity,
                     reload_at: now + RELOAD_INTERVAL,
                     reloads: reloads + 1,
+                    has_memory: target.admin.records_intent().await?,
+                    restoring: BTreeSet::new(),
                     recorded,
                     resources: ResourceMap::new(),
                     pipeline_objects: Vec::new(),
@@ -92,8 +105,8 @@ impl Owners {
             }
         };
         let Some(recorded) = &mut owners.recorded else { return Ok(owners) };
-        let declarations = Declarations::new(target.key, cluster, resources);
-        let snapshot = resources.snapshot(Some(target.key));
+        let declarations = Declarations::new(target.key, cluster, resources, owners.has_memory);
+        changed.append(&mut owners.restoring);
         changed.extend(changed_objects(&owners.resources, &snapshot));
         changed.extend(std::mem::take(&mut owners.refusals).into_keys());
         changed.extend(std::mem::replace(
@@ -103,7 +116,18 @@ impl Owners {
         changed.extend(owners.pipeline_objects.iter().cloned());
         owners.resources = snapshot;
 
-        let claims = changed.iter().filter_map(|it| {
+        for object in changed.difference(&replaced) {
+            let Some(restored) =
+                recorded.get(object).and_then(|it| declarations.restored(object, it))
+            else {
+                continue;
+            };
+            owners.restoring.insert(object.clone());
+            if let Err(error) = platform.write_status(&restored).await {
+                tracing::warn!(resource = %restored.key(), %error, "cannot restore the status");
+            }
+        }
+        let claims = changed.difference(&owners.restoring).filter_map(|it| {
             declarations.claim(it, recorded.get(it), |namespace| platform.watches(namespace))
         });
         let claims: Vec<_> = claims.collect();
@@ -126,7 +150,11 @@ impl Owners {
     }
 
     pub(crate) fn standing(&self, resource: &Resource) -> Standing<'_> {
-        match declared_object(resource).and_then(|it| self.refusals.get(&it)) {
+        let object = declared_object(resource);
+        if object.as_ref().is_some_and(|it| self.restoring.contains(it)) {
+            return Standing::Restoring;
+        }
+        match object.and_then(|it| self.refusals.get(&it)) {
             Some((refused, reason)) if *refused == owner(&resource.key()) => {
                 Standing::Refused(reason)
             }
@@ -141,6 +169,15 @@ fn changed_objects(old: &ResourceMap, new: &ResourceMap) -> Vec<Object> {
         DiffItem::Update { old, new } => vec![old.1, new.1],
     });
     changed.filter_map(|it| declared_object(it)).collect()
+}
+
+/// Returns the objects whose resource was deleted and created again. The new one starts afresh.
+fn replaced_objects(old: &ResourceMap, new: &ResourceMap) -> BTreeSet<Object> {
+    let replaced = old.diff(new).filter_map(|item| match item {
+        DiffItem::Update { old, new } if old.1.meta().uid != new.1.meta().uid => Some(new.1),
+        DiffItem::Update { .. } | DiffItem::Add(..) | DiffItem::Remove(..) => None,
+    });
+    replaced.filter_map(|it| declared_object(it)).collect()
 }
 
 /// A protected group or subject that outlives its resource keeps its owner until it is deleted too. Each reload checks

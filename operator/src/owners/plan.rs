@@ -7,6 +7,7 @@ use client::admin::protection::{
 };
 use crds::{Cluster, Key, Kind, Resource};
 
+use super::memory;
 use crate::connector::sink_group;
 use crate::platform::Resources;
 use crate::tenancy::{self, Scope, claim};
@@ -47,10 +48,17 @@ pub(super) struct Declarations<'a> {
     resources: &'a Resources,
     /// The Connects and Connectors that keep their state in each object.
     pub(super) pipelines: BTreeMap<Object, Vec<&'a Resource>>,
+    /// Whether the brokers keep the owners' memory.
+    has_memory: bool,
 }
 
 impl<'a> Declarations<'a> {
-    pub(super) fn new(key: &'a Key, cluster: &'a Cluster, resources: &'a Resources) -> Self {
+    pub(super) fn new(
+        key: &'a Key,
+        cluster: &'a Cluster,
+        resources: &'a Resources,
+        has_memory: bool,
+    ) -> Self {
         let mut pipelines = BTreeMap::<_, Vec<_>>::new();
         for resource in resources.connects(key) {
             let Resource::Connect(connect) = resource else { continue };
@@ -76,23 +84,46 @@ impl<'a> Declarations<'a> {
                 }
             }
         }
-        Self { key, cluster, resources, pipelines }
+        Self { key, cluster, resources, pipelines, has_memory }
     }
 
-    /// Returns the resource that manages an object, if several declare it.
-    fn holder(&self, object: &Object) -> Option<&'a Resource> {
+    /// Returns the resources that declare an object, and are permitted to.
+    fn claimants(&self, object: &Object) -> Vec<&'a Resource> {
         let (kind, name) = match object.kind {
-            ObjectKind::Cluster => return self.resources.get(self.key).map(AsRef::as_ref),
+            ObjectKind::Cluster => {
+                return Vec::from_iter(self.resources.get(self.key).map(AsRef::as_ref));
+            }
             ObjectKind::Topic => (Kind::Topic, object.name.to_string()),
             ObjectKind::Group => (Kind::ConsumerGroup, object.name.to_string()),
             ObjectKind::Subject => (Kind::Schema, object.name.to_string()),
             ObjectKind::User => (Kind::User, format!("User:{}", object.name)),
         };
         let may_claim = if kind == Kind::User { user::may_claim } else { tenancy::may_claim };
-        self.resources
-            .declaring(self.key, kind, &name)
-            .filter(|it| may_claim(it, self.cluster))
-            .min_by_key(|it| claim::rank(it))
+        let declaring = self.resources.declaring(self.key, kind, &name);
+        declaring.filter(|it| may_claim(it, self.cluster)).collect()
+    }
+
+    /// Returns the resource that manages an object, if several declare it.
+    fn holder(&self, object: &Object) -> Option<&'a Resource> {
+        self.claimants(object).into_iter().min_by_key(|it| claim::rank(it))
+    }
+
+    /// Returns an object's owner with the status that it has lost, if it has.
+    pub(super) fn restored(&self, object: &Object, recorded: &Ownership) -> Option<Resource> {
+        let kept = recorded.memory.as_deref().filter(|_| !recorded.is_orphaned)?;
+        let claimants = self.claimants(object);
+        if claimants.iter().any(|it| claim::is_held(it)) {
+            return None;
+        }
+        let is_owner = |it: &&&Resource| owner(&it.key()) == recorded.owner;
+        // A Cluster can be restored into another namespace, together with its resources.
+        let has_moved = |it: &&&Resource| {
+            let key = it.key();
+            let former = Key { namespace: recorded.owner.namespace.to_string(), ..key.clone() };
+            key.namespace == self.key.namespace && owner(&former) == recorded.owner
+        };
+        let heir = claimants.iter().find(is_owner).or_else(|| claimants.iter().find(has_moved))?;
+        memory::restore(heir, kept)
     }
 
     /// Returns the request that brings the brokers' record of an object up to date, or `None` if it is.
@@ -174,6 +205,7 @@ impl<'a> Declarations<'a> {
             .iter()
             .filter(|it| !is_pipeline && it.meta().deletion_timestamp.is_none() && is_accepted(it));
         let used_by = users.min_by_key(|it| claim::rank(it)).map(|it| owner(&it.key()));
-        Ownership { owner: owner(&key), protection, used_by, is_orphaned: false }
+        let memory = memory::of(holder).filter(|_| self.has_memory).map(Into::into);
+        Ownership { owner: owner(&key), protection, used_by, is_orphaned: false, memory }
     }
 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use client::Admin;
-use crds::cluster::ListenerStatus;
+use crds::cluster::{ClusterReason, ListenerStatus};
 use crds::{Cluster, Key, Resource};
 
 use crate::kafka::AdminError;
@@ -56,8 +56,8 @@ pub trait Platform {
     ///
     /// Resources that are being deleted have a `deletionTimestamp`. A resource that is not listed
     /// is left alone, so removing it from a file deletes nothing. `metadata.generation` must
-    /// increase with each spec change. The status must survive a restart, because it records the ID
-    /// of the managed topic and when a reset was first seen.
+    /// increase with each spec change. The status should survive a restart: brokers below feature
+    /// level 11 keep no copy of it.
     fn resources(&self) -> Rc<Resources>;
 
     /// Returns the current state of the brokers of `cluster`; `None` if none were ever created.
@@ -92,7 +92,8 @@ pub trait Platform {
 
     /// Deletes a node's pod, so that it is recreated from the current spec. The caller must hold
     /// the disruption lease for the node, unless the restart disrupts nothing
-    /// ([`crate::cluster::roll`]). A newer pod with the same name is left alone.
+    /// ([`crate::cluster::roll`]). A newer pod with the same name is left alone. A volume of
+    /// another class is deleted too.
     fn restart_node<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> PlatformFuture<'a, ()> {
         no_op()
     }
@@ -192,6 +193,10 @@ pub struct RunningBrokers {
     pub newer_image: Option<String>,
     /// A message about volumes that are smaller than declared, if any.
     pub pending_expansion: Option<String>,
+    /// A message about a volume that differs from the spec, and is left as it is.
+    pub storage_difference: Option<(ClusterReason, String)>,
+    /// The bucket in the pods' configuration.
+    pub bucket: Option<String>,
     /// A message about a listener that is not reachable yet. It does not block other changes.
     pub pending_listener: Option<String>,
     /// A message about a broker that lacks the rack that the spec asks for.

@@ -78,6 +78,8 @@ pub enum VolumeState {
     Ephemeral,
     /// The data would be lost, because only the pod keeps its deleted claim from being removed.
     ClaimDeleted,
+    /// The data would be lost, because the next restart replaces the volume with one of the declared class.
+    OtherClass,
 }
 
 impl RunningNode {

@@ -1,6 +1,7 @@
 //! Reconciles one Cluster: observe, plan, apply, and update its status.
 
-use crds::cluster::{ClusterReason, NAMESPACE_UNWATCHED, VOLUMES_UNPROTECTED};
+use crds::cluster::ClusterReason;
+use crds::conditions::{NAMESPACE_UNWATCHED, VOLUMES_UNPROTECTED};
 use crds::{Cluster, ClusterStatus, Condition, Kind, Resource, conditions};
 
 use super::kinds::ResourceState;
@@ -56,6 +57,8 @@ pub(super) async fn reconcile(
     let mut status = cluster::status(cluster, &observed, &plan, &outcome, now);
     security::update_status(&mut status, cluster, &security_outcome, now);
     report_unwatched(&mut status, cluster, platform, now);
+    let checked_at = &mut state.listed_at;
+    cluster::unreplicated::report(&mut status, cluster, resources, platform, checked_at, now).await;
     if let Some(result) = volumes {
         report_volumes(&mut status, cluster, result, now);
     }

@@ -122,7 +122,7 @@ pub(super) async fn reconcile(
         state.listed_at = Some(now.tick);
     }
     if workers.count == 0 {
-        crds::conditions::clear(&mut status.conditions, crds::security::SECURED);
+        crds::conditions::clear(&mut status.conditions, crds::conditions::SECURED);
     }
     let (active, requeue) = match reason {
         ConnectReason::Running | ConnectReason::Stopped => (READY, Requeue::Settled),

@@ -1,8 +1,8 @@
 //! Reconciles one Connector: finds its workers, applies its spec, and writes its status.
 
-use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::conditions::{self, PROGRESSING, READY, RECONCILING, STALLED};
 use crds::connect::ConnectReason;
-use crds::connect::connector::{ConnectorReason, PROGRESSING};
+use crds::connect::connector::ConnectorReason;
 use crds::resource::cluster_key;
 use crds::{Connector, ConnectorStatus, Kind, Resource};
 use error_report::ErrorReport;

@@ -31,7 +31,7 @@ pub(super) struct ResourceState {
     pub(super) progress: Option<Progress>,
     /// Whether a Topic's creation was sent, and its id is not recorded yet.
     pub(super) is_creating: bool,
-    /// When a Connect's plugins and connectors were last listed.
+    /// When a Connect's plugins and connectors, or a Cluster's topics, were last listed.
     pub(super) listed_at: Option<Duration>,
     pub(super) siblings: super::siblings::SiblingWait,
     pub(super) connector: Option<Box<crate::connector::Memory>>,
@@ -131,6 +131,9 @@ pub(super) async fn reconcile(
         tracing::warn!(resource = %resource.key(), %error, "cannot update the finalizer");
         return ReconcileResult::RETRY;
     }
+    if standing == Standing::Restoring {
+        return ReconcileResult { requeue: Requeue::Soon, ..ReconcileResult::RETRY };
+    }
     if let Some(retention) = retention(resource, resources, parent_state).await {
         if let Err(error) = platform.remove_finalizer(&resource.key()).await {
             tracing::warn!(resource = %resource.key(), %error, "cannot remove the finalizer");
@@ -146,7 +149,7 @@ pub(super) async fn reconcile(
             let message = ErrorReport::parse(reason).or_hint(hint).to_string();
             (ClusterState::Denied(Denial { reason: DenialReason::Conflict, message }), None)
         }
-        (Ok(()), Standing::Accepted | Standing::Unknown) => {
+        (Ok(()), Standing::Accepted | Standing::Unknown | Standing::Restoring) => {
             parent_state.cloned().unwrap_or((ClusterState::NotFound, None))
         }
     };

@@ -198,6 +198,13 @@ impl Reconciler {
         for (key, schedule, result) in results {
             self.record(key, schedule, &result, now, &mut pass);
         }
+        if pass.written > 0 {
+            // The brokers keep part of each status, and must not lag behind it until the next pass.
+            let resources = self.platform.resources();
+            for (cluster, parent) in parents {
+                self.record_owners(&cluster, parent.into_inner(), &resources, now).await;
+            }
+        }
         let due = self.queue.next_due().map(|due| due.saturating_sub(now.tick));
         pass.next = due.unwrap_or(limits.resync_period).min(limits.resync_period);
         pass
@@ -228,9 +235,22 @@ impl Reconciler {
         resources: &Resources,
         now: Now,
     ) -> ParentState {
-        let previous = self.owners.remove(key);
         let observed = kinds::observe_parent(key, resources, self.platform.as_ref()).await;
+        self.record_owners(key, observed, resources, now).await
+    }
+
+    async fn record_owners(
+        &mut self,
+        key: &Key,
+        observed: ParentState,
+        resources: &Resources,
+        now: Now,
+    ) -> ParentState {
+        let previous = self.owners.remove(key);
         let (ClusterState::Ready { id, .. }, Some(admin)) = &observed else { return observed };
+        if resources.cluster(key).is_none_or(|it| it.metadata.deletion_timestamp.is_some()) {
+            return (ClusterState::NotFound, None);
+        }
         let target = Target { key, id, admin };
         match Owners::update(previous, target, resources, self.platform.as_ref(), now.tick).await {
             Ok(owners) => {

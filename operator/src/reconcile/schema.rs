@@ -1,9 +1,8 @@
 //! Reconciles one Schema: plan, update the registry, and write its status.
 
-use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::conditions::{self, CONFIG_LEFTOVER, READY, RECONCILING, STALLED};
 use crds::registry::SchemaReason;
 use crds::resource::cluster_key;
-use crds::topic::CONFIG_LEFTOVER;
 use crds::{Condition, Kind, Resource, Schema, SchemaStatus};
 
 use super::kinds::ResourceState;

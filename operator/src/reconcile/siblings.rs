@@ -6,11 +6,10 @@
 
 use std::time::Duration;
 
-use crds::conditions::{READY, RECONCILING, STALLED, get, set_ready};
+use crds::conditions::{READY, RECONCILING, SECURITY_PENDING, STALLED, get, set_ready};
 use crds::connect::connector::ConnectorReason;
 use crds::consumer_group::GroupReason;
 use crds::mirror::MirrorReason;
-use crds::security::SECURITY_PENDING;
 use crds::topic::TopicReason;
 use crds::user::UserReason;
 use crds::{Kind, Resource};

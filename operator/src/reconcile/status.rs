@@ -1,6 +1,7 @@
 //! Writes a resource's status and emits events for changed conditions.
 
-use crds::cluster::{CONSOLE_READY, ClusterReason};
+use crds::cluster::ClusterReason;
+use crds::conditions::Severity;
 use crds::{Key, Resource};
 
 use super::kinds::ResourceState;
@@ -57,23 +58,10 @@ pub(super) fn emit_events(
     new: &[crds::Condition],
 ) {
     use crds::conditions::{ConditionStatus, READY, STALLED, get};
-    use crds::topic::RECORDS_LOST;
-    if let Some(lost) = get(new, RECORDS_LOST)
-        && get(old, RECORDS_LOST) != Some(lost)
-    {
-        let (reason, message) = (lost.reason.clone(), lost.message.clone());
-        platform.emit(Event { regarding: regarding.clone(), is_warning: true, reason, message });
-    }
-    for type_ in [
-        crds::topic::CONFIG_LEFTOVER,
-        crds::cluster::RACK_UNKNOWN,
-        crds::cluster::NAMESPACE_UNWATCHED,
-        crds::cluster::VOLUMES_UNPROTECTED,
-    ] {
-        if let Some(new) = get(new, type_)
-            && get(old, type_).is_none_or(|old| old.message != new.message)
-        {
-            let (reason, message) = (new.reason.clone(), new.message.clone());
+    for condition in new.iter().filter(|it| is_warning(it)) {
+        let previous = get(old, &condition.type_).filter(|it| is_warning(it));
+        if previous.is_none_or(|it| it.message != condition.message) {
+            let (reason, message) = (condition.reason.clone(), condition.message.clone());
             platform.emit(Event {
                 regarding: regarding.clone(),
                 is_warning: true,
@@ -81,17 +69,6 @@ pub(super) fn emit_events(
                 message,
             });
         }
-    }
-    if let Some(console) = get(new, CONSOLE_READY)
-        && console.reason == ClusterReason::ConsoleDown.as_str()
-        && get(old, CONSOLE_READY).is_none_or(|old| old.reason != console.reason)
-    {
-        platform.emit(Event {
-            regarding: regarding.clone(),
-            is_warning: true,
-            reason: console.reason.clone(),
-            message: console.message.clone(),
-        });
     }
     let Some(ready) = get(new, READY) else { return };
     if get(old, READY).is_some_and(|it| it.reason == ready.reason) {
@@ -103,6 +80,14 @@ pub(super) fn emit_events(
         reason: ready.reason.clone(),
         message: ready.message.clone(),
     });
+}
+
+/// Whether a condition gets a Warning Event of its own. A console that is only starting does not.
+fn is_warning(condition: &crds::Condition) -> bool {
+    let is_serious = condition.lasting_severity() >= Some(Severity::Warning);
+    (is_serious && condition.definition().is_some_and(|it| !it.is_standard()))
+        || (condition.type_ == crds::conditions::CONSOLE_READY
+            && condition.reason == ClusterReason::ConsoleDown.as_str())
 }
 
 /// Reports data that outlived its resource. The Event is about the Cluster, because the resource is gone.

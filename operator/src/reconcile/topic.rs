@@ -83,9 +83,11 @@ pub(super) async fn reconcile(
 }
 
 /// Whether the next reconcile has follow-up work: recreating a deleted topic, recording the ID of a
-/// topic that was not in the metadata yet, or checking on a reassignment.
+/// topic that was not in the metadata yet, applying the spec to an undeleted one, or checking on a reassignment.
 fn is_in_progress(topic: &Topic, plan: &topic::Plan, status: &crds::TopicStatus) -> bool {
     !topic.spec.paused
         && plan.rejections.is_empty()
-        && (status.topic_id.is_none() || status.moving_partitions.is_some())
+        && (matches!(plan.steps[..], [topic::Step::Undelete { .. }])
+            || status.topic_id.is_none()
+            || status.moving_partitions.is_some())
 }

@@ -129,7 +129,7 @@ fn with_standing(plan: Plan, user: &User, standing: Standing<'_>) -> Plan {
                     "recreate the User with another spec.username, or ask the Cluster's team to run `klamm user revoke`"
                 }
                 None => {
-                    "set adoptExisting: true to replace them; deleting the User, also by a rollback, then revokes the login"
+                    "set existing: Adopt to replace them; deleting the User, also by a rollback, then revokes the login"
                 }
             };
             Plan::Reject(Problem::new(UserReason::Conflict, format!("{reason}; hint: {hint}")))

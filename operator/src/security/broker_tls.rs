@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::authority::Authority;
 use super::certificate::KeyPair;
 use super::secret::Data;
-use super::{Deployment, settings};
+use super::service_accounts::KEYS_FILE;
+use super::{Deployment, TokenIssuer, settings};
 use crate::platform_error::PlatformError;
 
 /// The common names of the certificates that the cluster CA issues.
@@ -30,6 +31,9 @@ pub struct BrokerTls {
     pub(super) client_cas: BTreeMap<String, String>,
     pub(crate) public_bundle: String,
     pub(super) revoked: Vec<String>,
+    /// Set once a listener has accepted ServiceAccounts. Brokers need the keys until they are restarted without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) token_issuer: Option<TokenIssuer>,
 }
 
 /// The steps of enabling authorization.
@@ -80,6 +84,7 @@ impl BrokerTls {
             client_cas: trusted(client_ca),
             public_bundle: cluster_ca.public_bundle(),
             revoked: client_ca.ledger.revoked(),
+            token_issuer: stored.and_then(|it| it.token_issuer.clone()),
         })
     }
 
@@ -120,7 +125,7 @@ impl BrokerTls {
     }
 
     pub(super) fn files(&self) -> Data {
-        to_data([
+        let mut files = to_data([
             (settings::INTERNAL_KEYSTORE, self.broker.keystore()),
             (settings::LISTENER_KEYSTORE, self.listener.keystore()),
             (settings::CLUSTER_CAS, self.trusted_cluster_cas()),
@@ -128,7 +133,9 @@ impl BrokerTls {
             (settings::REVOKED, self.revoked.join("\n")),
             (settings::MIGRATION, self.migration().to_owned()),
             ("admin.properties", settings::java_properties(&self.admin_properties())),
-        ])
+        ]);
+        files.extend(self.token_issuer.iter().map(|it| (KEYS_FILE.to_owned(), it.keys.clone())));
+        files
     }
 }
 

@@ -4,13 +4,13 @@
 //! conditional write to one of them, so the operator can stop at any point. A transition that could break connections waits until every broker
 //! reports that it has loaded the previous one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crds::{Cluster, Key};
+use crds::{Cluster, Key, User};
 
 use crate::kafka::AdminError;
-use crate::platform_error::PlatformFuture;
+use crate::platform_error::{PlatformError, PlatformFuture};
 
 pub(crate) mod authority;
 mod broker_tls;
@@ -21,6 +21,7 @@ mod reconcile;
 mod report;
 pub(crate) mod revocations;
 pub(crate) mod secret;
+mod service_accounts;
 pub mod settings;
 mod status;
 pub(crate) mod template;
@@ -31,6 +32,7 @@ pub use broker_tls::BrokerTls;
 pub(crate) use reconcile::{Outcome, reconcile};
 pub use report::{BrokerReport, ReportError};
 pub use secret::{Owner, Secret};
+pub use service_accounts::TokenIssuer;
 pub(crate) use status::update_status;
 
 /// Each broker's name, with its report.
@@ -66,6 +68,21 @@ pub trait SecurityPlatform {
         format!("{name}-bootstrap.{namespace}.svc:{}", crds::registry::REGISTRY_PORT)
     }
 
+    /// Returns who signs the tokens of ServiceAccounts, possibly from a cache.
+    fn token_issuer(&self) -> PlatformFuture<'_, TokenIssuer> {
+        Box::pin(std::future::ready(Err(no_service_accounts())))
+    }
+
+    /// Writes the ConfigMap with the client settings of a ServiceAccount's User.
+    fn write_client_settings<'a>(
+        &'a self,
+        _: &'a User,
+        _name: &'a str,
+        _files: BTreeMap<String, String>,
+    ) -> PlatformFuture<'a, ()> {
+        Box::pin(std::future::ready(Err(no_service_accounts())))
+    }
+
     /// Serializes Users' updates of the certificate ledger, which would otherwise conflict.
     fn ledger_lock(&self) -> &tokio::sync::Mutex<()>;
 
@@ -91,6 +108,12 @@ pub trait SecurityPlatform {
     /// # Errors
     /// If no broker has an address.
     fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError>;
+}
+
+fn no_service_accounts() -> PlatformError {
+    PlatformError::Invalid(
+        "the type ServiceAccount needs Kubernetes; hint: use SCRAM on this platform".to_owned(),
+    )
 }
 
 /// How a Cluster's brokers are deployed.

@@ -16,7 +16,7 @@ use super::revocations::Revocations;
 use super::secret::{self, OwnedSecret};
 use super::{
     ActiveSecurity, BrokerReport, BrokerTls, Deployment, ReportError, Reports, SecurityPlatform,
-    settings,
+    TokenIssuer, service_accounts, settings,
 };
 use crate::now::rfc3339;
 use crate::platform_error::PlatformError;
@@ -92,7 +92,8 @@ impl<'a> Pass<'a> {
         let mut secret = self.secret(super::broker_secret_name(&self.key.name)).await?;
         let stored: Option<BrokerTls> = secret.state()?;
         // The operator needs its client certificate, whatever fails below.
-        let blocker = self.check_referenced_secrets().await.err();
+        let issuer = self.token_issuer(stored.as_ref()).await;
+        let blocker = self.check_referenced_secrets().await.err().or(issuer.clone().err());
         self.activate(stored.as_ref(), blocker.as_ref());
         if self.cluster.spec.paused {
             return Ok(());
@@ -119,6 +120,7 @@ impl<'a> Pass<'a> {
 
         let cas = [&cluster_ca.state, &client_ca.state];
         let mut tls = BrokerTls::derive(stored.as_ref(), cas, &self.deployment, days, self.now_ms)?;
+        tls.token_issuer = issuer.ok().flatten().or(tls.token_issuer);
         if stored.is_none() {
             self.recover_phases(&mut tls);
         }
@@ -160,8 +162,10 @@ impl<'a> Pass<'a> {
     }
 
     fn activate(&mut self, tls: Option<&BrokerTls>, blocker: Option<&PlatformError>) {
+        let needs_issuer = service_accounts::audiences(&self.cluster.spec).next().is_some();
+        let is_missing = tls.is_none_or(|it| needs_issuer && it.token_issuer.is_none());
         let missing =
-            tls.is_none().then(|| "the brokers' certificates have not been issued".to_owned());
+            is_missing.then(|| "the brokers' certificates have not been issued".to_owned());
         let blocked = blocker.map(ToString::to_string).or(missing);
         if let Some(tls) = tls {
             self.outcome.status.internal = tls.internal;
@@ -169,6 +173,24 @@ impl<'a> Pass<'a> {
         }
         self.platform
             .activate(self.cluster, ActiveSecurity { tls: tls.cloned().map(Rc::new), blocked });
+    }
+
+    /// Returns the issuer, if a listener needs it. The stored keys stay in effect while the API server fails.
+    async fn token_issuer(
+        &self,
+        stored: Option<&BrokerTls>,
+    ) -> Result<Option<TokenIssuer>, PlatformError> {
+        if service_accounts::audiences(&self.cluster.spec).next().is_none() {
+            return Ok(None);
+        }
+        let issuer = match self.platform.token_issuer().await {
+            Err(error @ PlatformError::Failed(_)) => {
+                stored.and_then(|it| it.token_issuer.clone()).ok_or(error)?
+            }
+            result => result?,
+        };
+        service_accounts::check_audiences(&self.cluster.spec, &issuer)?;
+        Ok(Some(issuer))
     }
 
     /// Checks the Secrets that listeners refer to. A pod would not start without them.
@@ -312,9 +334,9 @@ impl<'a> Pass<'a> {
     fn outdated_user(&self, is_outdated: impl Fn(&User) -> bool) -> Option<String> {
         let healthy = [UserReason::InSync, UserReason::GrantExceeded, UserReason::ClusterNotReady];
         let has_secret = |user: &User| {
-            user.status
-                .as_ref()
-                .is_some_and(|it| it.principal.is_some() && it.secret_name.is_some())
+            user.status.as_ref().is_some_and(|it| {
+                it.principal.is_some() && (it.secret_name.is_some() || it.config_map_name.is_some())
+            })
         };
         let is_healthy =
             |user: &User| healthy.iter().any(|it| ready_reason(user) == Some(it.as_str()));

@@ -6,8 +6,9 @@ use crds::ClusterSpec;
 use crds::cluster::Listener;
 use crds::security::AuthenticationType;
 
-use super::BrokerTls;
 use super::broker_tls::Authorizer;
+use super::service_accounts::KEYS_FILE;
+use super::{BrokerTls, TokenIssuer};
 
 pub(super) const INTERNAL_KEYSTORE: &str = "internal.pem";
 pub(super) const LISTENER_KEYSTORE: &str = "listener.pem";
@@ -75,13 +76,14 @@ pub fn broker_settings(
             set("super.users", &authorization.super_users.join(";"));
         }
     }
+    let issuer = tls.and_then(|it| it.token_issuer.as_ref());
     for listener in spec.client_listeners() {
         protocols.push(format!(
             "{}:{}",
             listener.name.to_uppercase(),
             listener.security_protocol()
         ));
-        for (key, value) in listener_settings(&listener, layout) {
+        for (key, value) in listener_settings(&listener, issuer, layout) {
             set(&format!("listener.name.{}.{key}", listener.name), &value);
         }
     }
@@ -92,7 +94,11 @@ pub fn broker_settings(
     settings
 }
 
-fn listener_settings(listener: &Listener, layout: &Layout<'_>) -> Vec<(&'static str, String)> {
+fn listener_settings(
+    listener: &Listener,
+    issuer: Option<&TokenIssuer>,
+    layout: &Layout<'_>,
+) -> Vec<(&'static str, String)> {
     let mut settings = Vec::new();
     let mut set = |key, value: &str| settings.push((key, value.to_owned()));
     let file = |name: &str| format!("{}/{name}", layout.broker_secret);
@@ -120,6 +126,14 @@ fn listener_settings(listener: &Listener, layout: &Layout<'_>) -> Vec<(&'static 
             set("sasl.enabled.mechanisms", &format!("SCRAM-SHA-512,SCRAM-SHA-256{plain}"));
         }
         Some(AuthenticationType::OAuth) => set("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        Some(AuthenticationType::ServiceAccount) => {
+            let audience = listener.authentication.as_ref().and_then(|it| it.audience.as_deref());
+            set("sasl.enabled.mechanisms", "OAUTHBEARER");
+            set("sasl.oauthbearer.jwks.endpoint.url", &format!("file://{}", file(KEYS_FILE)));
+            set("sasl.oauthbearer.expected.issuer", issuer.map_or("", |it| &it.name));
+            set("sasl.oauthbearer.expected.audience", audience.unwrap_or_default());
+            set("klamm.sasl.oauthbearer.declared.user.required", "true");
+        }
         None => {}
     }
     if let Some(oauth) = listener.authentication.as_ref().and_then(|it| it.oauth.as_ref()) {

@@ -1,8 +1,8 @@
 //! The security part of a Cluster's status. Performs no I/O.
 
 use crds::cluster::ClusterReason;
-use crds::conditions::{self, ConditionStatus, READY};
-use crds::security::{InternalPhase, SECURED, SECURITY_PENDING};
+use crds::conditions::{self, ConditionStatus, READY, SECURED, SECURITY_PENDING};
+use crds::security::InternalPhase;
 use crds::{Cluster, ClusterStatus, Condition};
 
 use super::Outcome;

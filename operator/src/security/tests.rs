@@ -306,7 +306,7 @@ fn revocations_of_a_user_provided_ca_survive_cluster_deletion() {
             "apiVersion": crds::API_VERSION, "kind": "User", "metadata": { "name": name },
             "spec": { "clusterRef": { "name": "demo" }, "authentication": { "type": "TLS", "rotation": rotation } },
         });
-        let user: crds::User = serde_json::from_value(user).expect("a User");
+        let user: User = serde_json::from_value(user).expect("a User");
         let credentials =
             Credentials { platform: &model, cluster: &cluster, user: &user, now_ms: START_MS };
         let issued = credentials.ensure(&mut None, &mut crds::UserStatus::default()).now_or_never();

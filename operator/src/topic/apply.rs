@@ -66,6 +66,10 @@ async fn execute(
         Step::Create(new_topic) => {
             admin.create_topic(new_topic, false).await.map(drop).map_err(AdminError::from)
         }
+        Step::Undelete { topic_id, may_swap } => admin
+            .undelete_topic(*topic_id, &name, *may_swap, &std::collections::BTreeMap::new())
+            .await
+            .map_err(AdminError::from),
         Step::AddPartitions { to } => {
             admin.create_partitions(&name, *to, false).await.map_err(AdminError::from)
         }

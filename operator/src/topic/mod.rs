@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `changes.rs` | Detects which topics need a reconcile |
 //! | `observe.rs` | Reads the topic, its configuration, its cluster and its limits |
+//! | `kept.rs` | Finds a deleted topic of the same name, and reports it or brings it back |
 //! | `plan.rs` | Computes the steps and rejections; pure |
 //! | `apply.rs` | Executes the steps in order |
 //! | `status.rs` | Computes the status; pure |
@@ -19,6 +20,7 @@ use crate::kafka::{AdminError, TopicDescription};
 
 mod apply;
 mod changes;
+mod kept;
 mod observe;
 mod plan;
 mod status;
@@ -26,6 +28,7 @@ mod status;
 pub use crate::topic_settings::{Rejection, settings};
 pub use apply::apply;
 pub(crate) use changes::TopicChanges;
+pub use kept::KeptTopic;
 pub use observe::observe;
 pub use plan::plan;
 pub(crate) use status::before_adoption;
@@ -47,6 +50,8 @@ pub struct Observed {
     pub over_limit: Option<String>,
     /// Why the brokers would not create the topic. Asked only before the status records `creating`.
     pub refusal: Option<Rejection>,
+    /// A deleted topic of the same name whose records can come back.
+    pub kept: Option<KeptTopic>,
     /// Whether the Cluster declares a schema registry.
     pub has_registry: bool,
 }
@@ -62,6 +67,7 @@ impl Observed {
             reassigning: 0,
             over_limit: None,
             refusal: None,
+            kept: None,
             has_registry: false,
         }
     }
@@ -86,6 +92,13 @@ pub struct Plan {
 pub enum Step {
     /// Create the topic.
     Create(NewTopic),
+    /// Bring a deleted topic back.
+    Undelete {
+        /// The ID of the deleted topic.
+        topic_id: client::Uuid,
+        /// Whether it replaces an empty topic.
+        may_swap: bool,
+    },
     /// Add partitions to the topic.
     AddPartitions {
         /// The new partition count.

@@ -44,6 +44,7 @@ pub async fn observe(
             observed.reassigning =
                 saturating_i32(moving.keys().filter(|it| it.topic == name).count());
         }
+        observed.kept = super::kept::observe(topic, observed.topic.as_ref(), &admin).await?;
         let upcoming = super::plan::upcoming_creation(topic, &observed);
         if let Some(budget) = Budget::for_topic(topic, resources)
             && (upcoming.is_some() || super::plan::may_grow(topic, &observed))

@@ -11,7 +11,7 @@ use crds::connect::CONNECT_LABEL;
 use crds::topic::{ConfigPolicy, ExistingPolicy, TopicDeletionPolicy, TopicReason};
 
 use super::observe::replicas_differ;
-use super::{Observed, Plan, Rejection, Step, settings};
+use super::{Observed, Plan, Rejection, Step, kept, settings};
 use crate::cluster::ClusterState;
 use crate::kafka::TopicDescription;
 use crate::tenancy::DenialReason;
@@ -49,6 +49,12 @@ pub fn plan(topic: &Topic, observed: &Observed) -> Plan {
     };
     if let Some(message) = &observed.over_limit {
         return reject(TopicReason::LimitExceeded, message.clone());
+    }
+    let is_foreign = |it| ownership_conflict(topic, observed, it).is_some();
+    if let Some(step) = kept::step(topic, observed)
+        && !observed.topic.as_ref().is_some_and(is_foreign)
+    {
+        return Plan { steps: vec![step], rejections: Vec::new() };
     }
     match &observed.topic {
         // The managed topic was deleted. Clear its ID from the status first, so that after a crash
@@ -93,7 +99,11 @@ pub(super) fn may_grow(topic: &Topic, observed: &Observed) -> bool {
     plan(topic, observed).steps.iter().any(|step| match step {
         Step::Create(_) | Step::AddPartitions { .. } => true,
         Step::SetConfig(changes) => changes.contains_key("retention.bytes"),
-        Step::SetReplicas { .. } | Step::Delete { .. } | Step::RemoveFinalizer => false,
+        // A deleted topic counts against the limits while it is kept.
+        Step::Undelete { .. }
+        | Step::SetReplicas { .. }
+        | Step::Delete { .. }
+        | Step::RemoveFinalizer => false,
     })
 }
 
@@ -264,6 +274,7 @@ fn plan_deletion(topic: &Topic, observed: &Observed) -> Plan {
     }
     match &observed.cluster {
         ClusterState::NotFound | ClusterState::Denied(_) => return remove_finalizer,
+        ClusterState::NotReady(_) if recorded_id(topic).is_none() => return remove_finalizer,
         ClusterState::NotReady(message) => {
             return reject(TopicReason::ClusterNotReady, message.clone());
         }

@@ -1,8 +1,10 @@
 //! Computes the status of a Topic. Performs no I/O.
 
 use client::admin::ConfigSource;
-use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
-use crds::topic::{CONFIG_LEFTOVER, Drift, ExistingPolicy, RECORDS_LOST, TopicReason};
+use crds::conditions::{
+    self, CONFIG_LEFTOVER, Condition, ConditionStatus, READY, RECONCILING, RECORDS_LOST, STALLED,
+};
+use crds::topic::{Drift, ExistingPolicy, TopicReason};
 use crds::{Topic, TopicStatus};
 
 use super::{Observed, Outcome, Plan, Rejection, Step};
@@ -45,7 +47,7 @@ pub fn status(
         status.topic_id = Some(description.id.clone());
         status.cluster_id = cluster_id.cloned();
         status.creating = false;
-        if old.topic_id.is_none() && !has_created(outcome) {
+        if old.topic_id.is_none() && !has_created(outcome) && !has_undeleted(outcome) {
             status.created_by = Some("Other".to_owned());
         } else if has_created(outcome) || old.created_by.is_none() {
             status.created_by = Some(helm_release(topic).unwrap_or_else(|| "Resource".to_owned()));
@@ -54,6 +56,10 @@ pub fn status(
         status.replicas = Some(description.replicas);
         status.moving_partitions = (observed.reassigning > 0).then_some(observed.reassigning);
         record_leftover_config(&mut status, topic, observed, now);
+        super::kept::update_status(&mut status, topic, observed, now);
+    }
+    if has_undeleted(outcome) {
+        conditions::clear(&mut status.conditions, RECORDS_LOST);
     }
     let is_deleted = observed.topic.is_none()
         && old.topic_id.is_some()
@@ -111,6 +117,10 @@ pub(crate) fn before_adoption(topic: &Topic) -> TopicStatus {
     status.creating = topic.spec.existing == ExistingPolicy::Fail;
     conditions::clear(&mut status.conditions, RECORDS_LOST);
     status
+}
+
+fn has_undeleted(outcome: &Outcome) -> bool {
+    outcome.applied.iter().any(|step| matches!(step, Step::Undelete { .. }))
 }
 
 fn has_created(outcome: &Outcome) -> bool {
@@ -211,6 +221,9 @@ fn ready_reason(
     }
     let name = topic.topic_name();
     match (has_created(outcome), &old.topic_id) {
+        _ if has_undeleted(outcome) => {
+            (TopicReason::Undeleted, format!("{name} was undeleted with its records"))
+        }
         (true, _) => (TopicReason::Created, format!("{name} was created")),
         (false, None) => (TopicReason::Adopted, format!("{name} existed and was adopted")),
         (false, Some(_)) if new.drift != old.drift => {
@@ -225,7 +238,12 @@ fn ready_reason(
 /// reported a problem.
 fn unchanged_reason(old: &TopicStatus, outcome: &Outcome) -> (TopicReason, String) {
     let last = conditions::get(&old.conditions, READY);
-    let sticky_reasons = [TopicReason::Created, TopicReason::Adopted, TopicReason::DriftCorrected];
+    let sticky_reasons = [
+        TopicReason::Created,
+        TopicReason::Adopted,
+        TopicReason::Undeleted,
+        TopicReason::DriftCorrected,
+    ];
     for reason in sticky_reasons {
         if let Some(last) =
             last.filter(|it| it.reason == reason.as_str() && outcome.applied.is_empty())
@@ -239,9 +257,11 @@ fn unchanged_reason(old: &TopicStatus, outcome: &Outcome) -> (TopicReason, Strin
 /// Returns the settings that were changed externally: those that had to be corrected although the
 /// spec was already in sync.
 fn drifted_keys(topic: &Topic, old: &TopicStatus, outcome: &Outcome) -> Vec<String> {
+    // An undeleted topic returns with its former settings.
     let was_in_sync = old.observed_generation == topic.metadata.generation
-        && conditions::get(&old.conditions, READY)
-            .is_some_and(|it| it.status == ConditionStatus::True);
+        && conditions::get(&old.conditions, READY).is_some_and(|it| {
+            it.status == ConditionStatus::True && it.reason != TopicReason::Undeleted.as_str()
+        });
     if !was_in_sync {
         return Vec::new();
     }
@@ -249,7 +269,9 @@ fn drifted_keys(topic: &Topic, old: &TopicStatus, outcome: &Outcome) -> Vec<Stri
         Step::SetConfig(changes) => changes.keys().cloned().collect(),
         Step::AddPartitions { .. } => vec!["partitions".to_owned()],
         Step::SetReplicas { .. } => vec!["replicas".to_owned()],
-        Step::Create(_) | Step::Delete { .. } | Step::RemoveFinalizer => Vec::new(),
+        Step::Create(_) | Step::Undelete { .. } | Step::Delete { .. } | Step::RemoveFinalizer => {
+            Vec::new()
+        }
     };
     outcome.applied.iter().flat_map(keys).collect()
 }
@@ -265,6 +287,8 @@ fn set_conditions(
     let (ready, reconciling, stalled) = match reason {
         R::Created
         | R::Adopted
+        | R::Undeleted
+        | R::NotUndeleted
         | R::InSync
         | R::DriftCorrected
         | R::DeletedExternally

@@ -1,4 +1,4 @@
-//! The files of a User's Secret: single values, and complete settings for Java and librdkafka. Performs no I/O.
+//! The files of a User's Secret or ConfigMap: single values, and complete settings for Java and librdkafka. Performs no I/O.
 
 use super::credential::Credential;
 use crate::security::secret::Data;
@@ -18,6 +18,63 @@ pub(super) struct Endpoint {
     pub(super) registry_url: Option<String>,
 }
 
+/// The single values, and the settings of each kind of client.
+struct Files {
+    values: Data,
+    java: Data,
+    librdkafka: Data,
+}
+
+fn put(data: &mut Data, key: &str, value: &str) {
+    data.insert(key.to_owned(), value.to_owned());
+}
+
+impl Files {
+    /// Returns what does not depend on the credential.
+    fn new(endpoint: &Endpoint, mechanism: Option<&str>, directory: &str) -> Self {
+        let mut values = Data::new();
+        put(&mut values, "bootstrap.servers", &endpoint.bootstrap);
+        put(&mut values, "security.protocol", endpoint.protocol);
+        if let Some(mechanism) = mechanism {
+            put(&mut values, "sasl.mechanism", mechanism);
+        }
+        let (mut java, mut librdkafka) = (values.clone(), values.clone());
+        if let Some(url) = &endpoint.registry_url {
+            put(&mut values, "schema.registry.url", url);
+        }
+        if let Some(ca) = &endpoint.ca {
+            put(&mut values, "ca.crt", ca);
+            put(&mut java, "ssl.truststore.type", "PEM");
+            put(&mut java, "ssl.truststore.certificates", ca);
+            put(&mut librdkafka, "ssl.ca.location", &format!("{directory}/ca.crt"));
+        }
+        Self { values, java, librdkafka }
+    }
+
+    fn into_data(mut self) -> Data {
+        // librdkafka's tools read values literally.
+        let literal: String =
+            self.librdkafka.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        put(&mut self.values, "client.properties", &java_properties(&self.java));
+        put(&mut self.values, "librdkafka.properties", &literal);
+        self.values
+    }
+}
+
+/// Returns the files of a ServiceAccount's ConfigMap. The pod projects them into `directory`, and its token as `token`.
+pub(super) fn token_files(endpoint: &Endpoint, directory: &str) -> Data {
+    const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
+    let mut files = Files::new(endpoint, Some("OAUTHBEARER"), directory);
+    for (key, value) in [
+        ("sasl.jaas.config", format!("{PACKAGE}.OAuthBearerLoginModule required;")),
+        ("sasl.login.callback.handler.class", format!("{PACKAGE}.OAuthBearerLoginCallbackHandler")),
+        ("sasl.oauthbearer.token.endpoint.url", format!("file://{directory}/token")),
+    ] {
+        put(&mut files.java, key, &value);
+    }
+    files.into_data()
+}
+
 /// Returns the files of the Secret. `directory` is the path at which the application finds them.
 pub(super) fn files(
     username: &str,
@@ -25,25 +82,10 @@ pub(super) fn files(
     endpoint: &Endpoint,
     directory: &str,
 ) -> Data {
-    let put =
-        |data: &mut Data, key: &str, value: &str| data.insert(key.to_owned(), value.to_owned());
-    let mut files = Data::new();
-    put(&mut files, "bootstrap.servers", &endpoint.bootstrap);
-    put(&mut files, "security.protocol", endpoint.protocol);
-    if matches!(credential, Credential::Password(_)) {
-        put(&mut files, "sasl.mechanism", MECHANISM);
-    }
-    let (mut java, mut librdkafka) = (files.clone(), files.clone());
+    let mechanism = matches!(credential, Credential::Password(_)).then_some(MECHANISM);
+    let Files { values: mut files, mut java, mut librdkafka } =
+        Files::new(endpoint, mechanism, directory);
     put(&mut files, "username", username);
-    if let Some(url) = &endpoint.registry_url {
-        put(&mut files, "schema.registry.url", url);
-    }
-    if let Some(ca) = &endpoint.ca {
-        put(&mut files, "ca.crt", ca);
-        put(&mut java, "ssl.truststore.type", "PEM");
-        put(&mut java, "ssl.truststore.certificates", ca);
-        put(&mut librdkafka, "ssl.ca.location", &format!("{directory}/ca.crt"));
-    }
     match credential {
         Credential::Password(password) => {
             let quoted = password.text.replace('\\', "\\\\").replace('"', "\\\"");
@@ -67,10 +109,5 @@ pub(super) fn files(
             put(&mut librdkafka, "ssl.key.location", &format!("{directory}/tls.key"));
         }
     }
-    // librdkafka's tools read values literally.
-    let literal: String =
-        librdkafka.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-    put(&mut files, "client.properties", &java_properties(&java));
-    put(&mut files, "librdkafka.properties", &literal);
-    files
+    Files { values: files, java, librdkafka }.into_data()
 }

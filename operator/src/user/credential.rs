@@ -65,6 +65,9 @@ impl Credentials<'_> {
             CredentialType::Scram => AuthenticationType::Scram,
             CredentialType::Tls => AuthenticationType::Tls,
             CredentialType::External => return Ok(None),
+            CredentialType::ServiceAccount => {
+                return self.publish_settings(status).await.map(|()| None);
+            }
         };
         let endpoint = self.endpoint(type_).await?;
         let mut secret = OwnedSecret::for_user(self.platform, user).await?;
@@ -95,6 +98,17 @@ impl Credentials<'_> {
             status.not_after = Some(rfc3339(pair.not_after_ms));
         }
         Ok(Some(state.credential))
+    }
+
+    /// Writes the ConfigMap that a ServiceAccount's User has in place of a Secret.
+    async fn publish_settings(&self, status: &mut UserStatus) -> Result<(), Problem> {
+        let endpoint = self.endpoint(AuthenticationType::ServiceAccount).await?;
+        let directory = self.user.spec.mount_path.as_deref().unwrap_or(MOUNT_PATH);
+        let name = format!("{}-connection", self.user.name_any());
+        let files = client_files::token_files(&endpoint, directory);
+        self.platform.write_client_settings(self.user, &name, files).await?;
+        (status.config_map_name, status.cluster_ca) = (Some(name), endpoint.newest_ca);
+        Ok(())
     }
 
     /// Revokes every certificate that the User was given.

@@ -57,7 +57,14 @@ pub(crate) fn plan<'a>(
 
 /// Whether a User can hold its principal. One that is no longer admitted does until it has been revoked.
 pub(crate) fn may_claim(user: &Resource, cluster: &Cluster) -> bool {
-    claim::is_held(user) || matches!(user, Resource::User(it) if admit(it, cluster).is_ok())
+    let is_admitted = |user: &User| match admit(user, cluster) {
+        // The claim alone lets a ServiceAccount log in, which without ACLs would give it full access.
+        Ok(Some(_)) if user.spec.authentication.type_ == CredentialType::ServiceAccount => {
+            enforces_acls(cluster)
+        }
+        result => result.is_ok(),
+    };
+    claim::is_held(user) || matches!(user, Resource::User(it) if is_admitted(it))
 }
 
 /// Whether a User may replace a password and ACLs that it has not set.
@@ -67,7 +74,7 @@ pub(crate) fn may_adopt(user: &User) -> bool {
         .annotations
         .as_ref()
         .is_some_and(|it| it.contains_key(HELM_RELEASE_ANNOTATION));
-    user.foreign_namespace().is_none() && user.spec.adopt_existing.unwrap_or(!is_in_release)
+    user.foreign_namespace().is_none() && user.adopts_existing().unwrap_or(!is_in_release)
 }
 
 fn enforces_acls(cluster: &Cluster) -> bool {
@@ -113,7 +120,7 @@ fn invalid_name(user: &User) -> Option<&'static str> {
         _ if ["*", "klamm-broker", "klamm-operator"].contains(&name.as_str()) => {
             Some("is reserved")
         }
-        CredentialType::External => None,
+        CredentialType::External | CredentialType::ServiceAccount => None,
         _ if name == "ANONYMOUS" => Some("is reserved"),
         _ if !is_plain => Some("may contain only letters, digits and ._@-"),
         CredentialType::Tls if name.len() > MAX_COMMON_NAME_LEN => {

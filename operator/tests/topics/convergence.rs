@@ -12,10 +12,13 @@ use super::{setup, topic};
 use crate::system::{Fault, System, simulate};
 
 /// Starts the next case with no topic, and a resource that has no status.
-async fn start_over(system: &System, spec: &str) {
+async fn start_over(system: &Rc<System>, spec: &str) {
     if system.broker_topic("orders").await.is_some() {
         system.delete_topic("orders").await;
     }
+    // The brokers forget the previous resource once the operator has seen it gone.
+    system.declare_only("");
+    system.settle(0).await;
     system.declare_only(&topic("orders", spec));
 }
 

@@ -9,6 +9,7 @@ use engine::metadata::{
     Broker, BrokerLoad, Decision, Drain, DrainProgress, Resource, broker_loads,
 };
 use wire::describe_brokers::response::{DescribedBroker, SupportedFeature};
+use wire::private::Scaling;
 use wire::{DescribeBrokersRequest, DescribeBrokersResponse, ErrorCode, Message, Reader, Str, Tag};
 
 use super::super::context::{RequestContext, first_address};
@@ -24,6 +25,7 @@ struct BrokerStatus {
     broker: Arc<Broker>,
     load: BrokerLoad,
     drain: Option<DrainProgress>,
+    scaling: Option<Scaling>,
 }
 
 pub(crate) async fn handle(
@@ -43,6 +45,7 @@ pub(crate) async fn handle(
             broker: Arc::clone(broker),
             load: loads.get(&id).copied().unwrap_or_default(),
             drain: controller.drains().drain_progress(id, &space),
+            scaling: controller.image.scaling(id),
         });
         Decision { records: Vec::new(), reply: statuses.collect::<Vec<_>>() }
     });
@@ -91,7 +94,7 @@ pub(in crate::api) fn own_state(
 }
 
 fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
-    let BrokerStatus { id, broker, load, drain } = status;
+    let BrokerStatus { id, broker, load, drain, scaling } = status;
     // Administrators see every broker, even one without the client's listener.
     let address = ctx.address_of(&broker).or_else(|| first_address(&broker));
     let (host, port) = address.unwrap_or((Str::EMPTY, -1));
@@ -122,6 +125,7 @@ fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
         is_stopping: broker.in_controlled_shutdown,
         is_cordoned: broker.cordoned,
         drain: mode,
+        scaling: scaling.map(|it| Str::from(it.name())).unwrap_or_default(),
         is_drained: drain.as_ref().is_some_and(|progress| progress.is_done),
         drain_blockers: blockers.collect(),
         leaders: count(load.leaders),

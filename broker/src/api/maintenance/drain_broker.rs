@@ -30,8 +30,14 @@ pub(crate) async fn handle(
             );
         }
     };
-    let decision =
-        ctx.controller().decide_and_hand_over(move |c| c.drains().drain_broker(id, drain));
+    let is_for_removal = request.is_for_removal && drain == Some(Drain::All);
+    let decision = ctx.controller().decide_and_hand_over(move |c| {
+        if is_for_removal {
+            c.drains().drain_for_removal(id)
+        } else {
+            c.drains().drain_broker(id, drain)
+        }
+    });
     match decision.await {
         Ok(Ok(())) => DrainBrokerResponse { error_message: None, ..Default::default() },
         Ok(Err(DrainBrokerError::Unknown(unknown))) => {

@@ -51,7 +51,8 @@ fn parse(change: &OwnerChange) -> Option<Claim> {
         object: Object::new(ObjectKind::parse(&change.kind)?, &change.name),
         ownership: match &change.owner {
             Some(owner) => {
-                Some(Ownership::parse(owner, &change.protection, change.used_by.as_deref())?)
+                let parsed = Ownership::parse(owner, &change.protection, change.used_by.as_deref());
+                Some(parsed?.with_memory(&change.memory))
             }
             None => None,
         },

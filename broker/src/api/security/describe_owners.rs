@@ -1,7 +1,7 @@
 //! Handles DescribeOwners (API key 10023): who declares an object, and whether a change to it would be refused.
 
 use schemas::registry::topic_of_subject;
-use wire::acl::Operation::Describe;
+use wire::acl::Operation::{Alter, Describe};
 use wire::acl::ResourceType;
 use wire::describe_owners::response::OwnedObject;
 use wire::ownership::{Change, Object, ObjectKind, Ownership};
@@ -40,12 +40,14 @@ fn respond(
             .owners()
             .filter(|(it, _)| kind.is_none_or(|kind| kind == it.kind) && may_describe(ctx, it));
         response.objects =
-            selected.map(|(object, ownership)| describe(object, ownership)).collect();
+            selected.map(|(object, ownership)| describe(ctx, object, ownership)).collect();
         return Some(response);
     };
     let object = Object::new(kind?, name);
     if may_describe(ctx, &object) {
-        response.objects.extend(state.image.ownership(&object).map(|it| describe(&object, it)));
+        response
+            .objects
+            .extend(state.image.ownership(&object).map(|it| describe(ctx, &object, it)));
         if let Some(change) = &request.change {
             let result = state.image.check_change(&ctx.actor(), &object, Change::parse(change)?);
             response.refusal = result.as_ref().err().and_then(error_message);
@@ -65,7 +67,8 @@ fn may_describe(ctx: &RequestContext, object: &Object) -> bool {
     }
 }
 
-fn describe(object: &Object, ownership: &Ownership) -> OwnedObject {
+fn describe(ctx: &RequestContext, object: &Object, ownership: &Ownership) -> OwnedObject {
+    let memory = ownership.memory.as_deref().filter(|_| ctx.would_allow_on_cluster(Alter));
     OwnedObject {
         kind: object.kind.name().into(),
         name: (*object.name).into(),
@@ -73,6 +76,7 @@ fn describe(object: &Object, ownership: &Ownership) -> OwnedObject {
         protection: ownership.protection.name().into(),
         used_by: ownership.used_by.as_ref().map(|it| it.to_string().into()),
         is_orphaned: ownership.is_orphaned,
+        memory: memory.unwrap_or_default().into(),
         ..Default::default()
     }
 }

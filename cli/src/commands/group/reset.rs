@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{GroupKind, GroupReset};
+use client::admin::{CommittedOffset, GroupKind, GroupReset, ResetOutcome};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
@@ -109,14 +109,16 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
         let kind = kind.unwrap_or(GroupKind::Classic);
         let mut new_offsets = clamp_to_log(&admin, targets(&admin, args, kind).await?).await?;
         let previous = if args.dry_run {
-            let committed = admin.group_offsets(&args.group, kind).await?;
-            let offset = |p: &TopicPartition| committed.get(p).map(|committed| committed.start);
-            new_offsets.keys().map(|partition| (partition.clone(), offset(partition))).collect()
+            current_offsets(&admin, &args.group, kind, &new_offsets).await?
         } else {
             let token = args.token.clone().unwrap_or_else(|| new_token(&admin));
             let (group, fence) = (args.group.clone(), args.fence);
             let reset = GroupReset { group, token, fence, offsets: new_offsets.clone() };
-            let result = admin.reset_group_offsets(&reset).await?;
+            let result = if args.fence || args.token.is_some() {
+                admin.reset_group_offsets(&reset).await?
+            } else {
+                reset_on_any_listener(&admin, &reset, kind).await?
+            };
             if result.already_done {
                 output::note("a reset with this token was applied before; no offsets were changed");
                 if let Some(shift) = args.target.shift_by {
@@ -142,6 +144,46 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
         };
         show(args, &previous.into_iter().map(row).collect::<Vec<_>>())
     })
+}
+
+/// Returns the group's offsets in the partitions of `targets`.
+async fn current_offsets(
+    admin: &Admin,
+    group: &str,
+    kind: GroupKind,
+    targets: &BTreeMap<TopicPartition, i64>,
+) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
+    let committed = admin.group_offsets(group, kind).await?;
+    let offset = |partition: &TopicPartition| committed.get(partition).map(|it| it.start);
+    Ok(targets.keys().map(|partition| (partition.clone(), offset(partition))).collect())
+}
+
+/// Uses Kafka's requests where the listener does not serve Klamm's. They cannot fence members, and leave no history.
+async fn reset_on_any_listener(
+    admin: &Admin,
+    reset: &GroupReset,
+    kind: GroupKind,
+) -> Result<ResetOutcome, Failure> {
+    if let Some(outcome) = admin.try_reset_group_offsets(reset).await? {
+        return Ok(outcome);
+    }
+    let GroupReset { group, offsets, .. } = reset;
+    if admin.describe_group(group).await?.is_some_and(|it| !it.members.is_empty()) {
+        return Err(Failure::new(format!("group {group} has active members"))
+            .hint("stop them, or use --fence on the internal listener"));
+    }
+    let previous = current_offsets(admin, group, kind, offsets).await?;
+    if kind == GroupKind::Share {
+        admin.alter_share_offsets(group, offsets).await?;
+    } else {
+        let commits = offsets.iter().map(|(partition, offset)| {
+            let commit =
+                CommittedOffset { offset: *offset, leader_epoch: -1, metadata: String::new() };
+            (partition.clone(), commit)
+        });
+        admin.commit_offsets(group, &commits.collect()).await?;
+    }
+    Ok(ResetOutcome { already_done: false, generation: -1, previous, overwritten: BTreeSet::new() })
 }
 
 async fn targets(

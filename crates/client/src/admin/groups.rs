@@ -190,6 +190,27 @@ impl Admin {
     /// If the coordinator returns an error, such as [`ErrorCode::NonEmptyGroup`], or is not a Klamm
     /// broker.
     pub async fn reset_group_offsets(&self, reset: &GroupReset) -> Result<ResetOutcome, Error> {
+        self.reset(&reset.group, &Self::reset_request(reset)).await
+    }
+
+    /// Like [`Self::reset_group_offsets`], but returns `None` at once if the broker closes the connection, as
+    /// Kafka and a listener for clients do. The reset has then most likely not been applied.
+    ///
+    /// # Errors
+    /// If the coordinator returns an error.
+    pub async fn try_reset_group_offsets(
+        &self,
+        reset: &GroupReset,
+    ) -> Result<Option<ResetOutcome>, Error> {
+        let body = Self::reset_request(reset);
+        let attempt = async || match self.reset_once(&reset.group, &body).await {
+            Err(Error::Disconnected { is_private: true, .. }) => Ok(Ok(None)),
+            other => other.map(|outcome| outcome.map(Some)),
+        };
+        self.cluster.retry(attempt).await?
+    }
+
+    fn reset_request(reset: &GroupReset) -> ResetGroupOffsetsRequest {
         let mut topics: BTreeMap<&str, Vec<ResetPartition>> = BTreeMap::new();
         for (partition, offset) in &reset.offsets {
             topics.entry(&partition.topic).or_default().push(ResetPartition {
@@ -203,7 +224,7 @@ impl Admin {
             partitions,
             ..Default::default()
         });
-        let body = ResetGroupOffsetsRequest {
+        ResetGroupOffsetsRequest {
             group_id: (&reset.group).into(),
             token: (&reset.token).into(),
             expected_generation: -1,
@@ -211,8 +232,7 @@ impl Admin {
             must_exist: false,
             topics: topics.collect(),
             ..Default::default()
-        };
-        self.reset(&reset.group, &body).await
+        }
     }
 
     /// Returns the result of the reset with this token, if it was applied and the coordinator still
@@ -260,22 +280,24 @@ impl Admin {
         group: &str,
         body: &ResetGroupOffsetsRequest,
     ) -> Result<ResetOutcome, Error> {
+        self.cluster.retry(async || self.reset_once(group, body).await).await?
+    }
+
+    /// Returns an error that is not to be retried as the inner one.
+    async fn reset_once(
+        &self,
+        group: &str,
+        body: &ResetGroupOffsetsRequest,
+    ) -> Result<Result<ResetOutcome, Error>, Error> {
         let timeout = self.cluster.options().request_timeout;
         let context = || format!("group {group}");
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_coordinator(group, body, timeout).await?;
-                let checked =
-                    Error::check(response.error_code, context, response.error_message.as_ref());
-                match checked {
-                    // Do not retry: the partition does not exist.
-                    Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                        Ok(Err(error))
-                    }
-                    other => other.map(|()| reset_outcome(&response)),
-                }
-            })
-            .await?
+        let response = self.cluster.send_to_coordinator(group, body, timeout).await?;
+        match Error::check(response.error_code, context, response.error_message.as_ref()) {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                Ok(Err(error))
+            }
+            other => other.map(|()| reset_outcome(&response)),
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use wire::private::health::DegradedReason;
-use wire::private::{BalanceOperation, LeaseOperation};
+use wire::private::{BalanceOperation, LeaseOperation, Scaling};
 use wire::validate_config::request::ConfigToValidate;
 use wire::{
     BalanceClusterRequest, BalanceClusterResponse, CordonBrokerRequest, DescribeBrokersRequest,
@@ -98,6 +98,8 @@ pub struct BrokerDetails {
     pub is_controller: bool,
     /// The current drain mode.
     pub drain: DrainMode,
+    /// Whether the broker is being added or removed. Brokers record that from feature level 11.
+    pub scaling: Option<Scaling>,
     /// Whether the drain is complete.
     pub is_drained: bool,
     /// The reasons that the drain cannot currently finish.
@@ -313,11 +315,28 @@ impl Admin {
             DrainMode::Leadership => 1,
             DrainMode::All => 2,
         };
-        let body = DrainBrokerRequest { broker_id: id, mode, ..Default::default() };
+        self.send_drain(&DrainBrokerRequest { broker_id: id, mode, ..Default::default() }).await
+    }
+
+    /// Moves all replicas off a broker, and records that it is [`Scaling::Leaving`].
+    ///
+    /// # Errors
+    /// If the broker does not exist, or no broker responds.
+    pub async fn drain_for_removal(&self, id: i32) -> Result<(), Error> {
+        let body = DrainBrokerRequest {
+            broker_id: id,
+            mode: 2,
+            is_for_removal: true,
+            ..Default::default()
+        };
+        self.send_drain(&body).await
+    }
+
+    async fn send_drain(&self, body: &DrainBrokerRequest) -> Result<(), Error> {
         self.cluster
             .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || format!("broker {id}");
+                let response = self.cluster.send_to_any(body).await?;
+                let context = || format!("broker {}", body.broker_id);
                 Error::check(response.error_code, context, response.error_message.as_ref())
             })
             .await
@@ -487,6 +506,7 @@ fn parse_broker_details(
         is_fenced: broker.is_fenced,
         is_stopping: broker.is_stopping,
         degraded: DegradedReason::parse(&broker.degraded_reason),
+        scaling: Scaling::parse(&broker.scaling),
         is_cordoned: broker.is_cordoned,
         is_voter: broker.is_voter,
         is_controller: broker.is_controller,

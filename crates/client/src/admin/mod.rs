@@ -50,6 +50,7 @@ pub use tiered_storage::{BucketReport, Restorability, VerifiedSegment};
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
 pub use voters::VoterStatus;
+pub use wire::private::Scaling;
 pub use wire::private::health::DegradedReason;
 pub use wire::queue::JobCounts;
 

@@ -92,6 +92,7 @@ mod tests {
             is_voter: true,
             is_controller: false,
             drain: DrainMode::None,
+            scaling: None,
             is_drained: false,
             drain_blockers: Vec::new(),
             leaders: 0,

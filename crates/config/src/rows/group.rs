@@ -42,6 +42,9 @@ settings! {
         /// The dead-letter topic of a share group.
         dead_letter_topic: String =
             row("errors.deadletterqueue.topic.name", Kind::String, "").valid(Validator::TopicName);
+        /// The tokens that a ConsumerGroup's `reset` has had, and what became of each. The operator maintains it, and a
+        /// mirror adds the source's tokens to it.
+        reset_tokens: String = row("klamm.reset.tokens", Kind::List, "");
         /// Which partitions a member of a share group gets: `all` of its team's, those of the same `leaders`
         /// as its equal share, or with `auto` all if its client is known to fetch from one broker at a time.
         share_assignment: String = row("klamm.share.assignment", Kind::String, "auto")

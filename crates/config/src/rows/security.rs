@@ -101,6 +101,8 @@ settings! {
         /// Whether tokens need an `aud` claim. If `false`, `sasl.oauthbearer.expected.audience` is optional, and every
         /// token of the issuer without that claim is accepted.
         requires_audience: bool = row("klamm.sasl.oauthbearer.audience.required", Kind::Boolean, "true");
+        /// Whether a token logs in only if a `User` resource declares its user. Deleting that resource closes its connections.
+        requires_declared_user: bool = row("klamm.sasl.oauthbearer.declared.user.required", Kind::Boolean, "false");
         /// The claim that holds the user name.
         subject_claim: String =
             row("sasl.oauthbearer.sub.claim.name", Kind::String, "sub").valid(Validator::NonEmpty);

@@ -1,8 +1,10 @@
 //! Checks the conditions of declared resources, which carry both the reason and a hint.
 
-use crds::cluster::{ClusterReason, FINALIZE_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING};
-use crds::conditions::{self, READY, STALLED};
-use crds::topic::{RECORDS_LOST, TopicReason};
+use crds::cluster::ClusterReason;
+use crds::conditions::{
+    self, FINALIZE_PENDING, READY, RECORDS_LOST, ROLLOUT_BLOCKED, STALLED, STORAGE_PENDING,
+};
+use crds::topic::TopicReason;
 use crds::{Condition, ConditionStatus};
 use error_report::ErrorReport;
 
@@ -98,7 +100,7 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     {
         findings.push(condition_finding(resource, lost, Urgency::Now, "records-lost"));
     }
-    if let Some(at_risk) = true_condition(crds::cluster::VOLUME_AT_RISK) {
+    if let Some(at_risk) = true_condition(conditions::VOLUME_AT_RISK) {
         findings.push(condition_finding(resource, at_risk, Urgency::Now, "claim-deleted"));
     }
     // Without a hint, the upgrade is finalized automatically and needs no action.
@@ -106,21 +108,21 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
         findings.push(condition_finding(resource, upgrade, Urgency::Sometime, "not-finalized"));
     }
     for (type_, name) in [
-        (crds::cluster::RACK_UNKNOWN, "rack-unknown"),
-        (crds::cluster::NAMESPACE_UNWATCHED, "namespace-unwatched"),
-        (crds::topic::CONFIG_LEFTOVER, "config-leftover"),
+        (conditions::RACK_UNKNOWN, "rack-unknown"),
+        (conditions::NAMESPACE_UNWATCHED, "namespace-unwatched"),
+        (conditions::CONFIG_LEFTOVER, "config-leftover"),
     ] {
         findings.extend(
             true_condition(type_).map(|it| condition_finding(resource, it, Urgency::Soon, name)),
         );
     }
-    let console = conditions::get(&resource.conditions, crds::cluster::CONSOLE_READY);
+    let console = conditions::get(&resource.conditions, conditions::CONSOLE_READY);
     if let Some(down) = console.filter(|it| it.reason == ClusterReason::ConsoleDown.as_str()) {
         findings.push(condition_finding(resource, down, Urgency::Soon, "console-down"));
     }
     for (kind, type_, name) in [
-        ("Connector", crds::connect::connector::PROGRESSING, "connector-stalled"),
-        ("Connect", crds::security::SECURED, "connect-without-login"),
+        ("Connector", conditions::PROGRESSING, "connector-stalled"),
+        ("Connect", conditions::SECURED, "connect-without-login"),
     ] {
         if let Some(condition) = conditions::get(&resource.conditions, type_)
             && resource.kind == kind
@@ -129,7 +131,7 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
             findings.push(condition_finding(resource, condition, Urgency::Soon, name));
         }
     }
-    if let Some(shared) = true_condition(crds::cluster::NODE_SHARED) {
+    if let Some(shared) = true_condition(conditions::NODE_SHARED) {
         findings.push(condition_finding(resource, shared, Urgency::Sometime, "node-shared"));
     }
     if let Some(stalled) = true_condition(STALLED) {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::cluster::FINALIZE_PENDING;
 use crds::conditions;
+use crds::conditions::FINALIZE_PENDING;
 
 use super::{Finding, Urgency, join_ids};
 use crate::facts::{Facts, LevelFacts, ResourceFacts};

@@ -4,15 +4,18 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use config::ResetTokens;
+
 use super::decision::Decision;
 use super::features::{
-    FEATURES, LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LEVEL_PROTECTION, LEVEL_QUEUE_WAITS,
-    LEVEL_SECURITY, LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY, METADATA_VERSION, SCHEMA_VERSION,
-    SupportedFeature, TRANSACTION_VERSION, queue_setting_removals, supports_level,
+    FEATURES, LEVEL_INTENT, LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LEVEL_PROTECTION,
+    LEVEL_QUEUE_WAITS, LEVEL_SECURITY, LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
+    METADATA_VERSION, SCHEMA_VERSION, SupportedFeature, TRANSACTION_VERSION,
+    queue_setting_removals, supports_level,
 };
 use super::image::Image;
 use super::mirrors::{mirror_history_removals, mirror_state_removals, mirror_that_needs_history};
-use super::ownership::protection_removals;
+use super::ownership::{protection_removals, without_memory};
 use super::partitions::recovery_state_removals;
 use super::record::{Record, Resource};
 use crate::ids::BrokerId;
@@ -251,12 +254,15 @@ fn update_optional_feature(
     }
 }
 
-/// Returns the records that discard the owners, which the operator records again after an upgrade, former
-/// names, and the history of mirrors.
+/// Returns the records that discard what the operator records again after an upgrade, former names, and
+/// the history of mirrors.
 fn dispensable_state(image: &Image, level: i16) -> Vec<Record> {
     let mut records = mirror_history_removals(image, level);
     let returns = image.degradations().map(|(id, _)| Record::Degraded { id, degradation: None });
     records.extend(returns.filter(|record| record.level() > level));
+    if level < LEVEL_INTENT {
+        records.extend(intent_removals(image));
+    }
     if level >= LEVEL_PROTECTION {
         return records;
     }
@@ -270,6 +276,18 @@ fn dispensable_state(image: &Image, level: i16) -> Vec<Record> {
     });
     records.extend(owners.chain(histories));
     records
+}
+
+fn intent_removals(image: &Image) -> impl Iterator<Item = Record> {
+    let scalings = image.scalings().map(|(id, _)| Record::Scaling { id, scaling: None });
+    let memories = image.owners().filter(|(_, it)| it.memory.is_some()).map(|(object, it)| {
+        Record::Owner { object: object.clone(), ownership: Some(Arc::new(without_memory(it))) }
+    });
+    let groups = image.configured_resources();
+    let tokens = groups.filter(|it| image.config(it).contains_key(ResetTokens::KEY)).map(|it| {
+        Record::Config { resource: it.clone(), key: ResetTokens::KEY.into(), value: None }
+    });
+    scalings.chain(memories).chain(tokens)
 }
 
 /// Lists the state that a metadata level cannot represent: a description of each item, and the

@@ -9,6 +9,8 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use config::ResetTokens;
+
 use super::image::{Broker, Image};
 use super::record::Record;
 
@@ -60,6 +62,8 @@ pub(super) const LEVEL_QUEUE_WAITS: i16 = 9;
 const QUEUE_SETTINGS: &str = "klamm.share.";
 /// Adds [`Record::Degraded`].
 pub(super) const LEVEL_DEGRADED_BROKERS: i16 = 10;
+/// Adds [`Record::Scaling`], the memory in [`Record::Owner`], and the group setting [`ResetTokens::KEY`].
+pub(super) const LEVEL_INTENT: i16 = 11;
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +76,7 @@ pub struct Feature {
 
 /// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_DEGRADED_BROKERS },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_INTENT },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
@@ -177,18 +181,21 @@ pub(super) fn bootstrap_records(image: &Image, cluster_id: &Arc<str>) -> Vec<Rec
     cluster_record.into_iter().chain(levels).collect()
 }
 
-/// Fails if a group has a backoff, delay or pause that some broker may not know.
-pub(super) fn check_queue_level(
+/// Fails if a group has a setting that some broker may not know.
+pub(super) fn check_group_level(
     image: &Image,
     overrides: &config::Properties,
 ) -> Result<(), LevelTooLow> {
+    if overrides.contains_key(ResetTokens::KEY) {
+        image.require_level(LEVEL_INTENT)?;
+    }
     match overrides.keys().any(|key| key.starts_with(QUEUE_SETTINGS)) {
         true => image.require_level(LEVEL_QUEUE_WAITS),
         false => Ok(()),
     }
 }
 
-/// Lists those settings, with the records that remove them.
+/// Lists the settings of queues, with the records that remove them.
 pub(super) fn queue_setting_removals(image: &Image) -> Vec<(String, Record)> {
     let mut removals = Vec::new();
     for resource in image.configured_resources() {

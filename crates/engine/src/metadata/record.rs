@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use wire::ownership::{Object, Ownership};
+use wire::private::Scaling;
 
 use crate::ids::{BrokerId, TopicId};
 use crate::security::SecurityRecord;
 use crate::tier::ManifestPointer;
 
 use super::features::{
-    LEVEL_ADDED_RESOURCES, LEVEL_DEGRADED_BROKERS, LEVEL_INITIAL, LEVEL_MAINTENANCE,
+    LEVEL_ADDED_RESOURCES, LEVEL_DEGRADED_BROKERS, LEVEL_INITIAL, LEVEL_INTENT, LEVEL_MAINTENANCE,
     LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LEVEL_PROTECTION, LEVEL_SECURITY, LEVEL_TIERED_STORAGE,
     LEVEL_UNCLEAN_RECOVERY,
 };
@@ -72,6 +73,13 @@ pub enum Record {
         id: BrokerId,
         /// The kind of drain, or `None` to cancel it.
         drain: Option<Drain>,
+    },
+    /// Records that a broker is being added or removed, or that this has ended.
+    Scaling {
+        /// The broker ID.
+        id: BrokerId,
+        /// What is still to happen to it.
+        scaling: Option<Scaling>,
     },
     /// Marks a node as degraded, or as healthy again.
     Degraded {
@@ -223,6 +231,8 @@ impl Record {
             | Self::ClusterIncarnation { .. } => LEVEL_TIERED_STORAGE,
             Self::Security(_) => LEVEL_SECURITY,
             Self::Degraded { .. } => LEVEL_DEGRADED_BROKERS,
+            Self::Scaling { .. } => LEVEL_INTENT,
+            Self::Owner { ownership: Some(it), .. } if it.memory.is_some() => LEVEL_INTENT,
             Self::RenameTopic { .. } | Self::Owner { .. } => LEVEL_PROTECTION,
             Self::FormerMirror { .. } => LEVEL_MIRROR_HISTORY,
             Self::Mirror { mirror: Some(mirror), .. }
@@ -278,6 +288,7 @@ impl Record {
             Self::Config { resource: Resource::GroupAuthors(_), .. } => None,
             Self::Config { resource, .. } => Some(Subject::Settings(resource.clone())),
             Self::BrokerEpochs { .. }
+            | Self::Scaling { .. }
             | Self::ProducerIds { .. }
             | Self::ManifestPointer { .. }
             | Self::PendingRemoteDeletion { .. }

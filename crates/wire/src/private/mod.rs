@@ -17,7 +17,7 @@ pub mod tier;
 
 pub use self::tags::Tag;
 
-use crate::named_enum::numbered_enum;
+use crate::named_enum::{named_enum, numbered_enum};
 
 /// An election type in ElectLeaders that computes an unclean election without running it. Other
 /// brokers reject it.
@@ -27,6 +27,16 @@ pub const PREVIEW_UNCLEAN_ELECTION: i8 = 101;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown operation {0}")]
 pub struct UnknownOperation(pub i8);
+
+named_enum! {
+    /// What is still to happen to a broker that is being added or removed.
+    Scaling {
+        /// It is new or its drain was canceled, and no balancing has finished since.
+        Joining,
+        /// It is being drained in order to be removed.
+        Leaving,
+    }
+}
 
 numbered_enum! {
     /// The operation of a DisruptionLease request.

@@ -57,13 +57,13 @@ fn ordinary_yaml(ctx: &mut TestContext<'_>) -> Result<()> {
     let pool = "nodePools: [{name: brokers-zone-a, replicas: 1, firstId: 0}]";
     for (yaml, expected) in [
         (demo.replace("512Mi", "1GB"), "limits.memory"),
-        (demo.replace("1Gi", "1000"), "spec.storage.size: cannot shrink"),
+        (demo.replace("1Gi", "0"), "spec.storage.size: must be greater than zero"),
         (demo.replace("auto.create.topics.enable", "node.id"), "the operator manages"),
         (cluster("kafka.prod", 1), "no dot"),
         (cluster("126-demo", 1), "must start with a letter"),
         (cluster(&"a".repeat(41), 1), "at most 40"),
         (cluster(&"a".repeat(38), 1).replace("replicas: 1", pool), "at most 52"),
-        (topic("bad", "config: {cleanup.policy: [compact]}"), "strings, numbers or booleans"),
+        (topic("bad", "config: {cleanup.policy: [compact]}"), "spec.config"),
         (topic("bad", "retention: {time: 1h}, config: {retention.ms: 5}"), "set twice"),
         (topic("bad", "topicName: __consumer_offsets"), "internal topic"),
     ] {

@@ -196,9 +196,7 @@ fn pools(ctx: &TestContext<'_>) -> Result<()> {
         &format!("jsonpath={{range .items[*]}}{fields}{{end}}"),
     ])?;
     ensure!(claims == "1Gi hostpath shop daily;512Mi local-path shop daily;", "{claims}");
-    ensure!(
-        ctx.apply_expecting_error(&cluster.to_string().replace("512Mi", "1Mi"))?
-            .contains("cannot shrink")
-    );
+    ctx.apply(&cluster.to_string().replace("512Mi", "256Mi"))?;
+    ctx.kubectl(&["wait", CLUSTER, "pools", "--for=condition=StorageDiffers", "--timeout=60s"])?;
     ctx.kubectl(&["delete", CLUSTER, "pools"]).map(drop)
 }

@@ -84,6 +84,14 @@ pub(super) const ALL: &[Scenario] = &[
         needs_testbed: true,
         run: remove_voter_pool,
     },
+    Scenario {
+        number: 115,
+        name: "one broker grows to three, replicates its topic, and moves to a pool and to another StorageClass",
+        time_limit: Duration::from_secs(900),
+        is_smoke: false,
+        needs_testbed: true,
+        run: grow_into_production,
+    },
 ];
 
 const KIND: &str = "cluster.klamm.io";
@@ -318,6 +326,44 @@ pub(super) fn voters(ctx: &TestContext<'_>) -> Result<Vec<i64>> {
     Ok(brokers(ctx)?.iter().filter_map(voter).collect())
 }
 
+fn grow_into_production(ctx: &mut TestContext<'_>) -> Result<()> {
+    let claims = ["0", "1", "2", "main-0", "main-1", "main-2"].map(|it| format!("data-demo-{it}"));
+    ctx.expect_claim_deletions(&claims.each_ref().map(String::as_str));
+    let topic_with =
+        |extra: &str| topic(TOPIC, &format!("partitions: {}{extra}", workload::PARTITIONS));
+    ctx.apply(&(cluster("demo", 1) + &topic_with("")))?;
+    ctx.wait_for_ready("topic.klamm.io", TOPIC, "True", READY_TIMEOUT)?;
+    let workload = Workload::start(ctx)?;
+
+    ctx.apply(&cluster("demo", 3))?;
+    wait_until_stable(ctx, 3)?;
+    ctx.wait_for_condition(KIND, "demo", "Unreplicated", "True")?;
+    ctx.apply(&topic_with(", replicas: 3"))?;
+    wait_until("the topic is replicated", REASSIGN_TIMEOUT, || {
+        Ok(isrs(ctx, TOPIC)?.iter().all(|isr| isr.len() == 3).then_some(()))
+    })?;
+
+    let pooled = cluster("demo", 3)
+        .replace("replicas: 3", "nodePools: [{name: main, replicas: 3, firstId: 100}]");
+    ctx.apply(&pooled)?;
+    wait_until("the pool has all votes", REASSIGN_TIMEOUT, || {
+        Ok(voters(ctx).is_ok_and(|it| it == [100, 101, 102]).then_some(()))
+    })?;
+    wait_until_stable(ctx, 3)?;
+
+    ctx.apply(&pooled.replace("size: 1Gi", "size: 1Gi, storageClassName: local-path"))?;
+    wait_until("all volumes have the new class", REASSIGN_TIMEOUT, || {
+        let classes =
+            ctx.kubectl(&["get", "pvc", "-o", "jsonpath={.items[*].spec.storageClassName}"])?;
+        Ok((classes.trim() == "local-path local-path local-path").then_some(()))
+    })?;
+    wait_until_stable(ctx, 3)?;
+    let unreplicated = ctx.condition(KIND, "demo", "Unreplicated")?;
+    ensure!(!unreplicated.starts_with("True"), "{unreplicated}");
+    // The only replica is unavailable while the first broker restarts.
+    workload.finish_within(ctx, READY_TIMEOUT)
+}
+
 fn remove_voter_pool(ctx: &mut TestContext<'_>) -> Result<()> {
     const FIRST: &str = "{name: a, replicas: 3, firstId: 0}";
     const SECOND: &str = "{name: b, replicas: 3, firstId: 100}";
@@ -361,7 +407,8 @@ fn resize_volumes(ctx: &mut TestContext<'_>) -> Result<()> {
     // Imitate another tool that expands volumes.
     let grown = "{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"3Gi\"}}}}";
     ctx.kubectl(&["patch", "pvc", "data-demo-1", "-p", grown])?;
-    ensure!(size("1Gi").is_err(), "shrinking the volumes was accepted");
+    size("1Gi")?;
+    ctx.wait_for_condition(KIND, "demo", "StorageDiffers", "True")?;
     // Give the operator time to shrink the larger claim or restart a broker. It must do neither.
     std::thread::sleep(Duration::from_secs(10));
     let current = requested_sizes(ctx)?;

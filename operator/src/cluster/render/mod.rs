@@ -53,11 +53,11 @@ mod stateful_set;
 
 pub(crate) use console::CONSOLE_LABEL;
 pub(crate) use node_addresses::{ADDRESS_TYPES_ANNOTATION, address_annotation};
-pub use nodes::{Node, assign_voters, nodes, pod_name};
+pub use nodes::{Node, assign_voters, nodes, pod_name, pools, stateful_set_name, unnamed_pool};
 pub(crate) use overrides::{PodTemplate, claim_metadata, pod_metadata, template_conflict};
 pub use settings::{
-    dynamic_config, has_replication_defaults, is_fenced, storage_limit, supports_replication,
-    translate_bucket_message,
+    deployed_bucket, dynamic_config, has_replication_defaults, is_fenced, storage_limit,
+    supports_replication, translate_bucket_message,
 };
 
 use manifest::{Labels, annotate_hash, controller_reference, labels, manifest};
@@ -131,8 +131,8 @@ pub struct RenderInputs {
     /// The external host and port, by listener name and broker ID. The host is `None` if it is the
     /// address of the Kubernetes node, which only the pod knows.
     pub external_addresses: BTreeMap<(String, i32), (Option<String>, u16)>,
-    /// The volume claim templates of existing StatefulSets, by name. They are immutable, so
-    /// they are sent back as they were read, with any field that `k8s-openapi` does not know.
+    /// The volume claim templates of existing StatefulSets, by name, unless the set is to be recreated. They are
+    /// immutable, so they are sent back as they were read, with any field that `k8s-openapi` does not know.
     pub claim_templates: BTreeMap<String, Value>,
     /// The capacity of each existing volume, by pod name.
     pub capacities: BTreeMap<String, Quantity>,

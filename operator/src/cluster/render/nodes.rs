@@ -17,7 +17,7 @@ pub struct Node {
     pub id: i32,
     /// The ordinal of the node's pod in its StatefulSet.
     pub ordinal: i32,
-    /// The node's pool; `None` if the Cluster has no pools.
+    /// The node's pool; `None` for the brokers of `spec.replicas`.
     pub pool: Option<String>,
     /// The node's process roles.
     pub roles: PoolRoles,
@@ -28,10 +28,7 @@ pub struct Node {
 impl Node {
     /// Returns the name of the node's StatefulSet.
     pub fn stateful_set(&self, cluster: &str) -> String {
-        match &self.pool {
-            None => cluster.to_owned(),
-            Some(pool) => format!("{cluster}-{pool}"),
-        }
+        stateful_set_name(cluster, self.pool.as_deref().unwrap_or_default())
     }
 
     /// Returns the name of the node's pod.
@@ -45,34 +42,55 @@ impl Node {
     }
 }
 
+/// Returns the brokers of `spec.replicas` as a pool. Only this pool has an empty name.
+pub fn unnamed_pool(ordinals: &Range<i32>) -> NodePool {
+    let mut pool = NodePool {
+        name: String::new(),
+        replicas: 0,
+        first_id: 0,
+        ordinals: None,
+        roles: PoolRoles::Combined,
+        storage: None,
+        template: None,
+    };
+    pool.set_pods(ordinals);
+    pool
+}
+
+/// Returns the pools of `spec`, or else its unnamed one.
+pub fn pools(spec: &ClusterSpec) -> Vec<NodePool> {
+    match spec.node_pools.as_slice() {
+        [] => vec![unnamed_pool(&spec.pods())],
+        pools => pools.to_vec(),
+    }
+}
+
+/// Returns the name of a pool's StatefulSet.
+pub fn stateful_set_name(cluster: &str, pool: &str) -> String {
+    if pool.is_empty() { cluster.to_owned() } else { format!("{cluster}-{pool}") }
+}
+
 /// Returns the pod name of node `id` in `cluster`, even if the node has been removed from the spec.
 pub fn pod_name(cluster: &str, spec: &ClusterSpec, id: i32) -> Option<String> {
-    if spec.node_pools.is_empty() {
-        return Some(format!("{cluster}-{id}"));
-    }
     // The pools' ID ranges do not overlap, so the node is in the pool with the nearest lower
     // `firstId`.
-    let candidates = spec.node_pools.iter().filter(|pool| pool.first_id <= id);
+    let candidates = pools(spec).into_iter().filter(|pool| pool.first_id <= id);
     let pool = candidates.max_by_key(|pool| pool.first_id)?;
-    Some(format!("{cluster}-{}-{}", pool.name, id - pool.first_id))
+    Some(format!("{}-{}", stateful_set_name(cluster, &pool.name), id - pool.first_id))
 }
 
 /// Returns the nodes that `spec` declares, sorted by ID.
 pub fn nodes(spec: &ClusterSpec) -> Vec<Node> {
-    let pool_nodes = |pool: Option<&NodePool>, ordinals: Range<i32>| -> Vec<Node> {
-        let first = pool.map_or(0, |it| it.first_id);
-        let roles = pool.map(|it| it.roles).unwrap_or_default();
-        let name = pool.map(|it| it.name.clone());
-        let node = |ordinal| {
-            let pool = name.clone();
-            Node { id: first + ordinal, ordinal, pool, roles, is_voter: false }
-        };
-        ordinals.map(node).collect()
+    let pool_nodes = |pool: NodePool| {
+        pool.pods().map(move |ordinal| Node {
+            id: pool.first_id + ordinal,
+            ordinal,
+            pool: Some(pool.name.clone()).filter(|name| !name.is_empty()),
+            roles: pool.roles,
+            is_voter: false,
+        })
     };
-    let mut nodes: Vec<Node> = match spec.node_pools.as_slice() {
-        [] => pool_nodes(None, spec.pods()),
-        pools => pools.iter().flat_map(|pool| pool_nodes(Some(pool), pool.pods())).collect(),
-    };
+    let mut nodes: Vec<Node> = pools(spec).into_iter().flat_map(pool_nodes).collect();
     nodes.sort_by_key(|node| node.id);
     assign_voters(&mut nodes);
     nodes

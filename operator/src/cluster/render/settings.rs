@@ -8,7 +8,6 @@ use config::setting::UpdateMode;
 use crds::cluster::{Listener, ListenerType, PoolRoles};
 use crds::registry::REGISTRY_PORT;
 use crds::{Cluster, Quantity};
-use error_report::ErrorReport;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use serde::Deserialize as _;
 
@@ -106,15 +105,9 @@ pub fn translate_bucket_message(cluster: &Cluster, message: &str) -> String {
         ("klamm.tier.restore", "bootstrap.fromBucket"),
         ("klamm.tier.takeover=", "bootstrap.fromBucket.takeover: "),
     ];
-    let mut report = ErrorReport::parse(message);
-    if let Some(hint) = &mut report.hint
-        && hint.contains("klamm.tier.bucket")
-    {
-        hint.push_str(" (a different bucket needs a second Cluster)");
-    }
     replacements
         .into_iter()
-        .fold(report.to_string(), |message, (from, to)| message.replace(from, to))
+        .fold(message.to_owned(), |message, (from, to)| message.replace(from, to))
 }
 
 /// Whether `nodes` include enough brokers to tolerate the loss of one.
@@ -126,6 +119,12 @@ pub fn supports_replication(nodes: &[Node]) -> bool {
 /// `min.insync.replicas` is dynamic, so it never appears in the files.
 pub fn has_replication_defaults(files: &ConfigMap) -> bool {
     files.data.iter().flatten().any(|(_, file)| file.contains("\nmin.insync.replicas="))
+}
+
+/// Returns the bucket that this ConfigMap was rendered with.
+pub fn deployed_bucket(files: &ConfigMap) -> Option<String> {
+    let mut lines = files.data.as_ref()?.values().next()?.lines();
+    lines.find_map(|line| line.strip_prefix("klamm.tier.bucket=")).map(str::to_owned)
 }
 
 /// Returns the properties files, keyed by `POD.properties`.

@@ -23,14 +23,20 @@ impl Kubernetes {
         self.cache.borrow().check_readable(&cluster_key(cluster))?;
         let (cluster, _) = &self.feasible_cluster(cluster).map_err(PlatformError::Invalid)?;
         let (rendered, out_of_sync) = self.desired_objects(cluster);
+        let outdated_sets = volumes::classes::outdated_sets(cluster, &self.cache.borrow());
         let now = self.world.clock.tick();
         for object in out_of_sync.iter().filter(|it| self.rejected.is_due(it, now)) {
             // Annotate the pods before applying, so that a restarted operator still finds them
             // after a crash in between.
-            let live = self.cache.borrow().live(object);
+            let mut live = self.cache.borrow().live(object);
             let stale_pods = pods_with_stale_config(object, &self.cache.borrow());
             for pod in stale_pods {
                 self.writer.request_restart(&*pod).await?;
+            }
+            let mut sets = outdated_sets.iter();
+            if let Some(set) = sets.find(|it| it.log_name() == object.log_name()) {
+                self.retire_set(cluster, set).await?;
+                live = None;
             }
             let version = match self.writer.apply(object, live.as_deref()).await {
                 Ok(version) => version,
@@ -72,6 +78,10 @@ impl Kubernetes {
         let claims = volumes::claims_without_formed_label(cluster, &self.cache.borrow());
         for claim in claims {
             self.writer.set_label(&*claim, render::FORMED_LABEL).await?;
+        }
+        let claims = volumes::classes::abandoned_claims(cluster, &self.cache.borrow());
+        for claim in claims {
+            self.delete_claim(&claim).await?;
         }
         self.expand_volumes(cluster).await?;
         let claims = volumes::unlabeled_claims(cluster, &self.cache.borrow());
@@ -169,7 +179,8 @@ fn is_emptied_pool(set: &StatefulSet, cluster: &Cluster, cache: &Cache) -> bool 
     let selector = set.spec.as_ref().and_then(|it| it.selector.match_labels.as_ref());
     let pool = selector.and_then(|labels| labels.get(render::POOL_LABEL)).map(String::as_str);
     let has_claims = || cache.claims(cluster).iter().any(|it| it.label(render::POOL_LABEL) == pool);
-    set.annotation(render::POOL_ANNOTATION).is_some()
+    let is_replaced_by_pools = pool.is_none() && !cluster.spec.node_pools.is_empty();
+    (set.annotation(render::POOL_ANNOTATION).is_some() || is_replaced_by_pools)
         && set.annotation(render::HIBERNATED_ANNOTATION).is_none()
         && set.replicas() == 0
         && (cluster.spec.storage.on_scale_down == VolumePolicy::Retain || !has_claims())

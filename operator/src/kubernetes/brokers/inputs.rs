@@ -13,7 +13,8 @@ use super::effective_cluster;
 use crate::cluster::render::{self, RenderInputs};
 use crate::kubernetes::Kubernetes;
 use crate::kubernetes::cache::{Cache, WatchedKind, cluster_key};
-use crate::kubernetes::objects::{ClaimExt as _, Object as _, StatefulSetExt as _};
+use crate::kubernetes::objects::{ClaimExt as _, Object as _, PodExt as _, StatefulSetExt as _};
+use crate::kubernetes::volumes::classes;
 
 impl Kubernetes {
     /// Returns the inputs for rendering `cluster`.
@@ -69,10 +70,11 @@ fn observed_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
     let is_formed = cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
         || claims.iter().any(|it| it.label(render::FORMED_LABEL).is_some())
         || cluster.spec.clone_of().is_some();
-    let files = cache.get::<ConfigMap>(&key.namespace, &format!("{}-brokers", key.name));
     let had_replication_defaults =
-        files.is_some_and(|files| render::has_replication_defaults(&files));
-    let sets = cache.list_dynamic(WatchedKind::StatefulSet, &key);
+        files(cluster, cache).is_some_and(|files| render::has_replication_defaults(&files));
+    let outdated = classes::outdated_sets(cluster, cache);
+    let mut sets = cache.list_dynamic(WatchedKind::StatefulSet, &key);
+    sets.retain(|set| outdated.iter().all(|it| it.name() != set.name()));
     RenderInputs {
         cluster_id: cluster_id(cluster, cache),
         is_formed,
@@ -95,6 +97,12 @@ fn observed_inputs(cluster: &Cluster, cache: &Cache) -> RenderInputs {
             && !render::supports_replication(&render::nodes(&cluster.spec)),
         ..RenderInputs::default()
     }
+}
+
+/// Returns the ConfigMap with the brokers' properties files.
+pub(super) fn files(cluster: &Cluster, cache: &Cache) -> Option<Rc<ConfigMap>> {
+    let key = cluster_key(cluster);
+    cache.get(&key.namespace, &format!("{}-brokers", key.name))
 }
 
 /// Returns the ID that the Cluster's brokers have or get.
@@ -138,11 +146,14 @@ pub(in crate::kubernetes) fn image(cluster: &Cluster, cache: &Cache) -> Option<S
     let is_withdrawn = |set: &Rc<StatefulSet>| {
         cluster.spec.image.is_none() && set.annotation(render::DECLARED_IMAGE_ANNOTATION).is_some()
     };
-    cache
-        .stateful_sets(cluster)
-        .iter()
-        .filter(|set| !is_withdrawn(set))
-        .find_map(|set| set.broker()?.image.clone())
+    let sets = cache.stateful_sets(cluster);
+    if sets.is_empty() {
+        // The pods outlive a set that is being recreated.
+        let pods = cache.pods(cluster);
+        let mut staying = pods.iter().filter(|pod| !pod.is_terminating());
+        return staying.find_map(|pod| pod.broker()?.image.clone());
+    }
+    sets.iter().filter(|set| !is_withdrawn(set)).find_map(|set| set.broker()?.image.clone())
 }
 
 /// Returns a StatefulSet's claim templates without the status that the API server adds, so that

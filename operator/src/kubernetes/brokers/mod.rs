@@ -4,7 +4,7 @@ use crds::Cluster;
 use kube::core::DynamicObject;
 
 use super::cache::cluster_key;
-use super::objects::StatefulSetExt as _;
+use super::objects::{Object as _, StatefulSetExt as _};
 use super::{Kubernetes, diagnosis, node_addresses, rejected, volumes};
 use crate::cluster::render;
 use crate::platform::{BrokerFailure, RunningBrokers};
@@ -24,8 +24,13 @@ impl Kubernetes {
         let inputs = self.render_inputs(cluster);
         let cache = self.cache.borrow();
         let rendered = render::render(&effective_cluster(cluster, &cache), &inputs);
-        let out_of_sync =
-            rendered.objects.iter().filter(|it| !cache.is_in_sync(it)).cloned().collect();
+        // The comparison of objects leaves out the claim templates.
+        let outdated = volumes::classes::outdated_sets(cluster, &cache);
+        let differs = |object: &&DynamicObject| {
+            !cache.is_in_sync(object)
+                || outdated.iter().any(|it| it.log_name() == object.log_name())
+        };
+        let out_of_sync = rendered.objects.iter().filter(differs).cloned().collect();
         (rendered, out_of_sync)
     }
 
@@ -106,7 +111,9 @@ impl Kubernetes {
             &cache,
             self.world.clock.wall_ms(),
         );
-        running.pending_expansion = volumes::pending_expansion(&effective, &cache);
+        running.pending_expansion = self.pending_expansion(&effective, &cache);
+        running.storage_difference = volumes::classes::difference(cluster, &cache);
+        running.bucket = inputs::files(cluster, &cache).and_then(|it| render::deployed_bucket(&it));
         running.pending_listener =
             pending_addresses(&rendered).or_else(|| addresses::unaccepted_route(cluster, &cache));
         running.failure = running
@@ -120,6 +127,7 @@ impl Kubernetes {
                 && cache.stateful_sets(cluster).iter().all(|set| set.is_observed())
                 && volumes::unwatched_claims(cluster, &cache).is_empty()
                 && volumes::copies::claims_to_adopt(cluster, &cache).is_empty()
+                && volumes::classes::abandoned_claims(cluster, &cache).is_empty()
                 && obsolete.is_empty()
                 && unmarked.is_empty()
                 && node_addresses::unresolved(cluster, &cache).is_empty()

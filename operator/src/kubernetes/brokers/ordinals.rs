@@ -20,8 +20,9 @@ pub(in crate::kubernetes) fn effective_cluster(cluster: &Cluster, cache: &Cache)
             Some(existing) => declared.start.min(existing.start)..declared.end.max(existing.end),
             None => declared,
         });
-    if !effective.spec.node_pools.is_empty() {
-        effective.spec.node_pools.extend(undeclared_pools(cluster, &sets));
+    let undeclared = undeclared_pools(cluster, &sets);
+    if !undeclared.is_empty() {
+        effective.spec.node_pools = [render::pools(&effective.spec), undeclared].concat();
     }
     effective
 }
@@ -61,7 +62,7 @@ fn map_ordinals(cluster: &Cluster, mut map: impl FnMut(&str, Range<i32>) -> Rang
         changed.spec.set_pods(&map(name, cluster.spec.pods()));
     }
     for pool in &mut changed.spec.node_pools {
-        pool.set_pods(&map(&format!("{name}-{}", pool.name), pool.pods()));
+        pool.set_pods(&map(&render::stateful_set_name(name, &pool.name), pool.pods()));
     }
     changed
 }
@@ -73,7 +74,10 @@ fn existing_ordinals(sets: &[Rc<StatefulSet>], name: &str) -> Option<Range<i32>>
 }
 
 /// Returns the pool recorded on a StatefulSet, with its current ordinals.
-fn recorded_pool(set: &StatefulSet) -> Option<NodePool> {
+fn recorded_pool(cluster: &Cluster, set: &StatefulSet) -> Option<NodePool> {
+    if cluster.metadata.name.as_deref() == Some(set.name()) {
+        return Some(render::unnamed_pool(&set.ordinals()));
+    }
     let annotation = set.annotation(render::POOL_ANNOTATION)?;
     let mut pool: NodePool = serde_json::from_str(annotation).ok()?;
     pool.set_pods(&set.ordinals());
@@ -82,9 +86,9 @@ fn recorded_pool(set: &StatefulSet) -> Option<NodePool> {
 
 /// Returns the pools that were removed from the spec, with the nodes that they still have.
 fn undeclared_pools(cluster: &Cluster, sets: &[Rc<StatefulSet>]) -> Vec<NodePool> {
-    let is_declared =
-        |pool: &NodePool| cluster.spec.node_pools.iter().any(|it| it.name == pool.name);
-    sets.iter().filter_map(|set| recorded_pool(set)).filter(|pool| !is_declared(pool)).collect()
+    let declared = render::pools(&cluster.spec);
+    let recorded = sets.iter().filter_map(|set| recorded_pool(cluster, set));
+    recorded.filter(|pool| declared.iter().all(|it| it.name != pool.name)).collect()
 }
 
 /// Returns the Cluster without new pools whose name or IDs conflict with leaving nodes, and a
@@ -97,32 +101,49 @@ pub(in crate::kubernetes) fn without_conflicting_pools(
     cache: &Cache,
 ) -> Result<(Cluster, Option<String>), String> {
     let sets = cache.stateful_sets(cluster);
-    let existing_pools: Vec<NodePool> =
-        sets.iter().filter_map(|set| recorded_pool(set)).filter(|pool| pool.replicas > 0).collect();
+    let recorded = sets.iter().filter_map(|set| recorded_pool(cluster, set));
+    let existing_pools: Vec<NodePool> = recorded.filter(|pool| pool.replicas > 0).collect();
     let find_conflict = |new: &NodePool| {
         existing_pools.iter().find(|old| {
             let (has_name, has_id) = (old.name == new.name, old.first_id == new.first_id);
-            let ids_overlap = old.first_id.abs_diff(new.first_id) < 100;
+            let ids_overlap = old.first_id < id_limit(new) && new.first_id < id_limit(old);
             // A pool's roles and IDs are immutable, even if it is removed and added again.
             (has_name || ids_overlap) && !(has_name && has_id && old.roles == new.roles)
         })
     };
-    let mut feasible = cluster.clone();
     let mut wait_reason = None;
-    feasible.spec.node_pools.retain(|new| {
+    let mut pools = render::pools(&cluster.spec);
+    pools.retain(|new| {
         let Some(old) = find_conflict(new) else { return true };
         wait_reason = Some(format!(
-            "the pool {} is waiting for {} nodes with the same ids or pool name to be removed: \
-             they belong to the former pool {} with firstId {}",
-            new.name, old.replicas, old.name, old.first_id
+            "the {} is waiting for {} nodes with the same ids or pool name to be removed: \
+             they belong to the former {} with firstId {}",
+            describe(new),
+            old.replicas,
+            describe(old),
+            old.first_id
         ));
         false
     });
+    let mut feasible = cluster.clone();
+    feasible.spec.node_pools.retain(|it| pools.contains(it));
     match wait_reason {
-        Some(wait_reason) if feasible.spec.node_pools.is_empty() => Err(format!(
+        Some(wait_reason) if pools.is_empty() => Err(format!(
             "{wait_reason}; no other pool can take over their data; hint: add a pool with a different \
-             name and firstId"
+             name, and a firstId that differs by at least 100"
         )),
         wait_reason => Ok((feasible, wait_reason)),
+    }
+}
+
+/// Returns the first node ID that a pool leaves to others.
+fn id_limit(pool: &NodePool) -> i32 {
+    pool.first_id + pool.pods().end.max(100)
+}
+
+fn describe(pool: &NodePool) -> String {
+    match pool.name.as_str() {
+        "" => "pool of spec.replicas".to_owned(),
+        name => format!("pool {name}"),
     }
 }

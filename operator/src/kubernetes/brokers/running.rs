@@ -14,6 +14,7 @@ use crate::kubernetes::objects::{
     ClaimExt as _, ContainerExt as _, Object, PodExt as _, StatefulSetExt as _, claim_name,
     epoch_ms,
 };
+use crate::kubernetes::volumes::classes;
 use crate::platform::{PodState, ProcessState, RunningBrokers, RunningNode, VolumeState};
 
 /// Returns the state of the brokers of an [effective Cluster](super::effective_cluster), of which
@@ -52,16 +53,28 @@ pub(super) fn running_brokers(
             ..RunningNode::default()
         };
         let Some(pod) = find(&pods, &without_pod.pod) else { return without_pod };
+        // The new claim follows the set's template, and a leaving node needs none.
+        let is_moving = !without_pod.is_leaving
+            && set.is_some_and(|set| classes::has_declared_class(cluster, set))
+            && claim.is_some_and(|it| {
+                classes::is_to_be_replaced(cluster, it)
+                    && it.phase() == Some("Bound")
+                    && (!it.is_terminating() || pod.node_name().is_some())
+            });
         // A fenced broker that is ready read its file before the change, because the kubelet may
         // update it late.
         let is_outdated = has_old_revision(pod, set)
+            || is_moving
             || (without_pod.is_fenced && pod.is_ready())
             || pod.annotation(render::RESTART_ANNOTATION).is_some()
             || (!cluster.spec.storage.ephemeral && is_pending_without_claim(pod, claim, now_ms));
         RunningNode {
             pod_state: pod_state(pod),
             process: process_state(pod, now_ms),
-            volume: volume_state(pod, claim, has_ephemeral_data),
+            volume: match is_moving {
+                true => VolumeState::OtherClass,
+                false => volume_state(pod, claim, has_ephemeral_data),
+            },
             is_outdated,
             kube_node: pod.node_name().map(str::to_owned),
             stuck_for: broker::stuck_for(pod, now_ms),

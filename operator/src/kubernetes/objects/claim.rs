@@ -18,7 +18,11 @@ pub(crate) trait ClaimExt {
     /// Returns the phase, such as `Bound`.
     fn phase(&self) -> Option<&str>;
     fn volume_name(&self) -> Option<&str>;
+    fn class(&self) -> Option<&str>;
     fn requested_size(&self) -> Option<Quantity>;
+    fn requested_bytes(&self) -> Option<i64> {
+        self.requested_size()?.bytes().ok()
+    }
     /// Returns the size of the bound volume.
     fn capacity(&self) -> Option<Quantity>;
 }
@@ -34,6 +38,10 @@ impl ClaimExt for PersistentVolumeClaim {
 
     fn volume_name(&self) -> Option<&str> {
         self.spec.as_ref()?.volume_name.as_deref()
+    }
+
+    fn class(&self) -> Option<&str> {
+        self.spec.as_ref()?.storage_class_name.as_deref()
     }
 
     fn requested_size(&self) -> Option<Quantity> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use auth::ClientSecurity;
 use client::ClusterOptions;
-use crds::{Cluster, Key};
+use crds::{Cluster, Key, User};
 use k8s_openapi::api::core::v1::{Pod, Service};
 
 use super::brokers::addresses::{bootstrap_addresses, bracketed, listener_port, load_balancers};
@@ -19,9 +19,11 @@ use crate::kafka::AdminError;
 use crate::platform::{Platform as _, PlatformFuture};
 use crate::security::{
     ActiveSecurity, BrokerReport, Deployment, ReportError, Reports, Secret, SecurityPlatform,
+    TokenIssuer,
 };
 
 mod secrets;
+mod service_accounts;
 
 /// Changing a pod's annotation makes the kubelet refresh its volumes, which otherwise takes up to two minutes.
 const REVISION_ANNOTATION: &str = "klamm.io/tls-revision";
@@ -31,6 +33,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct Security {
     secrets: secrets::Secrets,
+    issuer: service_accounts::IssuerCache,
     /// The active configuration by Cluster, with the UID of the Cluster that it is for.
     active: RefCell<BTreeMap<Key, (Option<String>, ActiveSecurity)>>,
     ledger_lock: tokio::sync::Mutex<()>,
@@ -115,6 +118,19 @@ impl SecurityPlatform for Kubernetes {
                 .write(&self.writer, &secret, previous, self.world.clock.tick())
                 .await
         })
+    }
+
+    fn token_issuer(&self) -> PlatformFuture<'_, TokenIssuer> {
+        Box::pin(self.security.issuer.read(&self.writer, self.world.clock.tick()))
+    }
+
+    fn write_client_settings<'a>(
+        &'a self,
+        user: &'a User,
+        name: &'a str,
+        files: BTreeMap<String, String>,
+    ) -> PlatformFuture<'a, ()> {
+        Box::pin(service_accounts::write_client_settings(&self.writer, user, name, files))
     }
 
     fn ledger_lock(&self) -> &tokio::sync::Mutex<()> {

@@ -20,7 +20,7 @@ use crate::security::{Owner, Secret};
 /// How long an external change to a Secret can go unnoticed.
 const CACHE_TTL: Duration = Duration::from_secs(30);
 /// `KIND/NAME` of the owner. Unlike an owner reference, it survives orphaning and restores.
-const OWNER_ANNOTATION: &str = "klamm.io/owner";
+pub(super) const OWNER_ANNOTATION: &str = "klamm.io/owner";
 /// The keys that came from `secretTemplate`, as JSON. Keys that leave the template are removed, and
 /// keys that other clients added are kept.
 const TEMPLATE_ANNOTATION: &str = "klamm.io/template-keys";

@@ -167,7 +167,7 @@ fn volumes_are_expanded_and_rejected_expansions_are_reported_and_retried() {
             .rejected_expansions
             .borrow_mut()
             .values_mut()
-            .for_each(|it| it.1 = Duration::ZERO);
+            .for_each(|it| it.retry_at = Duration::ZERO);
         fixture.settle().await;
         let expanded =
             fixture.server.object(WatchedKind::Claim, "data-demo-0").expect("the object exists");

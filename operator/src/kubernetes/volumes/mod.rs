@@ -1,5 +1,6 @@
 //! Expansion, replacement and deletion of the brokers' volumes.
 
+pub(super) mod classes;
 pub(super) mod copies;
 pub(super) mod reclaim_policy;
 
@@ -24,8 +25,15 @@ const EXPANSION_BACKOFF: Duration = Duration::from_secs(300);
 /// The maximum number of claims that a message lists.
 const MAX_LISTED_CLAIMS: usize = 8;
 
+/// An expansion that the API server has rejected.
+pub(super) struct RejectedExpansion {
+    size: String,
+    error: String,
+    pub(super) retry_at: Duration,
+}
+
 impl Kubernetes {
-    /// Returns the claims that request less than the declared size, except those whose expansion
+    /// Returns the claims whose request is to be set to the declared size, except those whose expansion
     /// was recently rejected.
     pub(super) fn claims_to_expand(&self, cluster: &Cluster) -> Vec<(Claim, String)> {
         let cache = self.cache.borrow();
@@ -35,7 +43,7 @@ impl Kubernetes {
         let (rejected, now) = (self.rejected_expansions.borrow(), self.world.clock.tick());
         undersized.retain(|(claim, declared)| {
             let uid = claim.uid().unwrap_or_default();
-            rejected.get(uid).is_none_or(|(size, retry_at)| size != declared || *retry_at <= now)
+            rejected.get(uid).is_none_or(|it| it.size != *declared || it.retry_at <= now)
         });
         undersized
     }
@@ -54,12 +62,36 @@ impl Kubernetes {
                     );
                     let uid = claim.uid().unwrap_or_default();
                     let retry_at = self.world.clock.tick() + EXPANSION_BACKOFF;
-                    self.rejected_expansions.borrow_mut().insert(uid.to_owned(), (size, retry_at));
+                    let error = error_report::ErrorReport::parse(&error).message;
+                    let rejected = RejectedExpansion { size, error, retry_at };
+                    self.rejected_expansions.borrow_mut().insert(uid.to_owned(), rejected);
                 }
                 Err(error) => return Err(error),
             }
         }
         Ok(())
+    }
+
+    /// Returns a message if a volume is smaller than declared.
+    pub(super) fn pending_expansion(&self, cluster: &Cluster, cache: &Cache) -> Option<String> {
+        let undersized = undersized_claims(cluster, cache);
+        let Some((claim, size)) = undersized.first() else {
+            return expansion_in_progress(cluster, cache);
+        };
+        let rejected = self.rejected_expansions.borrow();
+        let rejected = rejected.get(claim.uid().unwrap_or_default()).filter(|it| it.size == *size);
+        let cause = rejected.map(|it| {
+            format!(
+                ": {}; hint: expansion needs room in the quota, and allowVolumeExpansion in the StorageClass",
+                it.error
+            )
+        });
+        Some(format!(
+            "storage.size is {size}, but the claim {} requests {}{}",
+            claim.name(),
+            claim.requested_size()?.0,
+            cause.unwrap_or_default()
+        ))
     }
 
     /// Deletes the volume of a removed node, if `storage.onScaleDown` is `Delete`.
@@ -117,14 +149,16 @@ fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Claim> {
     cache.claims(cluster).into_iter().filter(is_used).collect()
 }
 
-/// Returns the used claims that request less than the declared size, with that size. An unbound
-/// claim cannot be expanded.
+/// Returns the used claims that request less than the declared size, with that size. So are those whose volume is
+/// smaller and has not grown to a larger request. An unbound claim cannot be expanded.
 fn undersized_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Claim, String)> {
     let with_size = |claim: Claim| {
         let (declared, _) = cluster.spec.storage_of(claim.label(render::POOL_LABEL));
-        let requested = claim.requested_size()?.bytes().ok()?;
-        (claim.phase() == Some("Bound") && requested < declared.bytes().ok()?)
-            .then(|| (claim, declared.0.clone()))
+        let (requested, wanted) = (claim.requested_bytes()?, declared.bytes().ok()?);
+        let capacity = claim.capacity().and_then(|it| it.bytes().ok()).unwrap_or(requested);
+        let needs_request = requested < wanted || (capacity < wanted && wanted < requested);
+        let stays = claim.phase() == Some("Bound") && !classes::is_to_be_replaced(cluster, &claim);
+        (stays && needs_request).then(|| (claim, declared.0.clone()))
     };
     used_claims(cluster, cache).into_iter().filter_map(with_size).collect()
 }
@@ -178,21 +212,6 @@ pub(super) fn hibernation_error(cluster: &Cluster, cache: &Cache) -> Option<Stri
     Some(format!(
         "the brokers keep running, because the claim data-{pod} was deleted and would go with its pod; hint: set \
          hibernated: false, and save or replace that volume first"
-    ))
-}
-
-/// Returns a message if a volume is smaller than declared.
-pub(super) fn pending_expansion(cluster: &Cluster, cache: &Cache) -> Option<String> {
-    let undersized = undersized_claims(cluster, cache);
-    let Some((claim, size)) = undersized.first() else {
-        return expansion_in_progress(cluster, cache);
-    };
-    Some(format!(
-        "storage.size is {}, but the claim {} requests {}; hint: expansion requires \
-         allowVolumeExpansion in the StorageClass",
-        size,
-        claim.name(),
-        claim.requested_size()?.0,
     ))
 }
 

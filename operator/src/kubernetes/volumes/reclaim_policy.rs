@@ -70,7 +70,7 @@ impl Kubernetes {
     }
 
     /// Deletes a claim whose data is no longer needed. Its volume follows the policy of its StorageClass.
-    pub(super) async fn delete_claim(
+    pub(in crate::kubernetes) async fn delete_claim(
         &self,
         claim: &PersistentVolumeClaim,
     ) -> Result<(), PlatformError> {

@@ -273,6 +273,8 @@ impl Verification<'_> {
                         .keys()
                         .chain(there.keys())
                         .filter(|key| here.get(*key) != there.get(*key))
+                        // Each cluster adds the tokens that it has seen.
+                        .filter(|key| *key != config::ResetTokens::KEY)
                         // Declaring the queue here sets it, and Kafka cannot have it.
                         .filter(|key| {
                             *key != wire::queue::TOPICS_SETTING || there.contains_key(*key)

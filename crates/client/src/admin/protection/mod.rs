@@ -17,4 +17,9 @@ impl Admin {
     pub async fn supports_protection(&self) -> Result<bool, Error> {
         Ok(self.finalized_level("klamm.metadata.version").await? >= Some(8))
     }
+
+    /// Whether the cluster records what its operator intends: an owner's memory, reset tokens, and scaling.
+    pub async fn records_intent(&self) -> Result<bool, Error> {
+        Ok(self.finalized_level("klamm.metadata.version").await? >= Some(11))
+    }
 }

@@ -144,7 +144,7 @@ fn parse(response: &DescribeOwnersResponse) -> BTreeMap<Object, Ownership> {
         let ownership = Ownership::parse(&it.owner, &it.protection, it.used_by.as_deref())?;
         Some((
             Object::new(ObjectKind::parse(&it.kind)?, &it.name),
-            Ownership { is_orphaned: it.is_orphaned, ..ownership },
+            Ownership { is_orphaned: it.is_orphaned, ..ownership }.with_memory(&it.memory),
         ))
     });
     objects.collect()
@@ -161,6 +161,7 @@ fn to_wire(claim: &Claim) -> OwnerChange {
         used_by: ownership.and_then(|it| it.used_by.as_ref()).map(text),
         previous_owner: claim.previous_owner.as_ref().map(text),
         may_adopt: claim.may_adopt,
+        memory: ownership.and_then(|it| it.memory.as_deref()).unwrap_or_default().into(),
         ..Default::default()
     }
 }

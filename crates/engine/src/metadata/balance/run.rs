@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use wire::private::Scaling;
+
 use crate::ids::{BrokerId, TopicId, TopicPartition};
 
 use super::super::capacity::{Capacities, FILL_MAX_PERCENT};
@@ -127,7 +129,7 @@ impl<'a> Balancer<'a> {
     }
 
     /// Requests that the balancer run until the cluster is balanced, regardless of its settings, or
-    /// cancels that request.
+    /// cancels that request. Joining brokers then keep what they have.
     pub fn request_balance(&self, is_requested: bool) -> Decision<Result<(), LevelTooLow>> {
         if self.image.is_balance_requested() == is_requested {
             return Decision::reply_only(Ok(()));
@@ -135,7 +137,9 @@ impl<'a> Balancer<'a> {
         if let Err(error) = self.image.require_level(LEVEL_MAINTENANCE) {
             return Decision::reply_only(Err(error));
         }
-        Decision { records: vec![Record::Balance { is_requested }], reply: Ok(()) }
+        let records =
+            if is_requested { vec![Record::Balance { is_requested }] } else { self.end_balance() };
+        Decision { records, reply: Ok(()) }
     }
 
     /// Starts the next round: up to `max_moves` moves or, if none are left, the leader changes. If
@@ -154,9 +158,18 @@ impl<'a> Balancer<'a> {
         };
         let started = records.len();
         if started == 0 {
-            records = self.request_balance(false).records;
+            records = self.end_balance();
         }
         Decision { records, reply: BalanceRound { blocker: None, started } }
+    }
+
+    /// Returns the records that clear the request, and end the wait of the joining brokers that a plan considers.
+    fn end_balance(&self) -> Vec<Record> {
+        let considered = candidates(self.image).into_iter().map(|it| it.id);
+        let joined = considered.filter(|id| self.image.scaling(*id) == Some(Scaling::Joining));
+        let request =
+            self.image.is_balance_requested().then_some(Record::Balance { is_requested: false });
+        request.into_iter().chain(joined.map(|id| Record::Scaling { id, scaling: None })).collect()
     }
 
     /// Returns the first steps that can run together. A later step may need the space that they

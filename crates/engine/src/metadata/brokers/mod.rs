@@ -14,6 +14,8 @@ pub use self::heartbeat::{Heartbeat, HeartbeatReply};
 
 use std::sync::Arc;
 
+use wire::private::Scaling;
+
 use config::{Durability, Listener, Settings};
 
 use crate::ids::BrokerId;
@@ -270,6 +272,9 @@ impl<'a> ClusterControl<'a> {
                 }
             },
         );
+        if existing.is_none() && !is_controller_only && self.image.topics().next().is_some() {
+            records.extend(self.image.scaling_record(id, Some(Scaling::Joining)));
+        }
         if self.image.drain(id) == Some(Drain::Leadership) {
             // A leadership drain prepares for one restart, which has now happened.
             records.push(Record::Drain { id, drain: None });

@@ -1,10 +1,11 @@
-//! Encodes broker registrations and degradations.
+//! Encodes broker registrations, degradations and scaling.
 
 use config::Listener;
+use wire::private::Scaling;
 use wire::private::health::DegradedReason;
 
 use super::primitives::{Reader, Writer};
-use super::{DEGRADED, DecodeRecordError, REGISTER_BROKER, REGISTER_BROKER_VERSION};
+use super::{DEGRADED, DecodeRecordError, REGISTER_BROKER, REGISTER_BROKER_VERSION, SCALING};
 use crate::ids::BrokerId;
 use crate::metadata::features::SupportedFeature;
 use crate::metadata::image::{Broker, Degradation};
@@ -39,6 +40,12 @@ impl Writer<'_> {
         }
     }
 
+    pub(super) fn scaling(&mut self, id: BrokerId, scaling: Option<Scaling>) {
+        self.header(SCALING);
+        self.i32(id.0);
+        self.optional_string(scaling.map(Scaling::name));
+    }
+
     pub(super) fn degraded(&mut self, id: BrokerId, degradation: Option<Degradation>) {
         self.header(DEGRADED);
         self.i32(id.0);
@@ -50,6 +57,11 @@ impl Writer<'_> {
 }
 
 impl Reader<'_> {
+    pub(super) fn scaling(&mut self) -> Result<Option<Scaling>, DecodeRecordError> {
+        let Some(name) = self.optional_string("scaling")? else { return Ok(None) };
+        Scaling::parse(&name).map(Some).ok_or(DecodeRecordError::Invalid { field: "scaling" })
+    }
+
     pub(super) fn degradation(&mut self) -> Result<Option<Degradation>, DecodeRecordError> {
         let Some(reason) = self.optional_string("reason")? else { return Ok(None) };
         let reason =

@@ -121,6 +121,14 @@ fn record() -> impl Strategy<Value = Record> {
         any::<i64>().prop_map(|last| Record::BrokerEpochs { last }),
         (broker_id(), prop::sample::select(vec![None, Some(Drain::Leadership), Some(Drain::All)]))
             .prop_map(|(id, drain)| Record::Drain { id, drain }),
+        (broker_id(), prop::option::of(prop::sample::select(wire::private::Scaling::ALL)))
+            .prop_map(|(id, scaling)| Record::Scaling { id, scaling }),
+        (".*", ".*").prop_map(|(name, memory)| {
+            use wire::ownership::{Object, ObjectKind, Ownership};
+            let ownership = Ownership::parse("Topic shop/orders", "Tools", None).unwrap();
+            let ownership = Some(ownership.with_memory(&memory).into());
+            Record::Owner { object: Object::new(ObjectKind::Topic, &name), ownership }
+        }),
         (broker_id(), prop::option::of(degradation()))
             .prop_map(|(id, degradation)| Record::Degraded { id, degradation }),
         prop::option::of(lease()).prop_map(|lease| Record::Lease { lease }),

@@ -64,6 +64,8 @@ const PARTITION_VERSION: u8 = 1;
 /// The latest version of [`MIRROR`] and [`MIRROR_LINK`]. Version 1 adds their history, and is written
 /// only if there is any.
 const MIRROR_VERSION: u8 = 1;
+/// The latest version of [`OWNER`]. Version 1 adds the memory, and is written only if there is one.
+const OWNER_VERSION: u8 = 1;
 
 const CLUSTER: u8 = 1;
 const FEATURE: u8 = 2;
@@ -93,6 +95,7 @@ const RENAME_TOPIC: u8 = 25;
 const OWNER: u8 = 26;
 const FORMER_MIRROR: u8 = 27;
 const DEGRADED: u8 = 28;
+const SCALING: u8 = 29;
 
 impl Record {
     /// Appends the encoded record to `out`.
@@ -127,6 +130,7 @@ impl Record {
                 w.i32(id.0);
                 w.drain(*drain);
             }
+            Self::Scaling { id, scaling } => w.scaling(*id, *scaling),
             Self::Degraded { id, degradation } => w.degraded(*id, *degradation),
             Self::Lease { lease } => {
                 w.header(LEASE);
@@ -203,6 +207,7 @@ impl Record {
             REGISTER_BROKER => REGISTER_BROKER_VERSION,
             PARTITION => PARTITION_VERSION,
             MIRROR | MIRROR_LINK => MIRROR_VERSION,
+            OWNER => OWNER_VERSION,
             _ => VERSION,
         };
         if version > max_version {
@@ -228,6 +233,7 @@ impl Record {
             DEGRADED => {
                 Self::Degraded { id: r.broker_id("broker")?, degradation: r.degradation()? }
             }
+            SCALING => Self::Scaling { id: r.broker_id("broker")?, scaling: r.scaling()? },
             LEASE => Self::Lease { lease: r.lease()? },
             BALANCE => Self::Balance { is_requested: r.bool("balance")? },
             BROKER_EPOCHS => Self::BrokerEpochs { last: r.i64("last")? },
@@ -266,7 +272,7 @@ impl Record {
             }
             FORMER_MIRROR => r.former_mirror()?,
             RENAME_TOPIC => r.rename_topic()?,
-            OWNER => r.owner()?,
+            OWNER => r.owner(version)?,
             ACL => Self::Security(r.acl()?),
             CREDENTIAL => Self::Security(r.credential()?),
             QUOTA => Self::Security(r.quota()?),

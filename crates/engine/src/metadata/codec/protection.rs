@@ -19,10 +19,14 @@ const RETURNED: u8 = 2;
 
 impl Writer<'_> {
     pub(super) fn owner(&mut self, object: &Object, ownership: Option<&Ownership>) {
-        self.header(OWNER);
+        let memory = ownership.and_then(|it| it.memory.as_deref());
+        self.bytes(&[OWNER, u8::from(memory.is_some())]);
         self.string(object.kind.name());
         self.string(&object.name);
         self.ownership(ownership);
+        if let Some(memory) = memory {
+            self.string(memory);
+        }
     }
 
     fn ownership(&mut self, ownership: Option<&Ownership>) {
@@ -75,11 +79,16 @@ impl Writer<'_> {
 }
 
 impl Reader<'_> {
-    pub(super) fn owner(&mut self) -> Result<Record> {
+    pub(super) fn owner(&mut self, version: u8) -> Result<Record> {
         let kind = ObjectKind::parse(&self.string("kind")?);
         let kind = kind.ok_or(DecodeRecordError::Invalid { field: "kind" })?;
         let object = Object { kind, name: self.string("name")? };
-        Ok(Record::Owner { object, ownership: self.optional(Self::ownership)? })
+        let mut ownership = self.optional(Self::ownership)?;
+        if version >= 1 {
+            let owned = ownership.as_mut().ok_or(DecodeRecordError::Invalid { field: "owner" })?;
+            Arc::make_mut(owned).memory = Some(self.string("memory")?);
+        }
+        Ok(Record::Owner { object, ownership })
     }
 
     fn ownership(&mut self) -> Result<Arc<Ownership>> {

@@ -18,7 +18,7 @@ use crate::ids::BrokerId;
 use crate::telemetry::{SUBSCRIPTIONS_MAX, Subscription, SubscriptionError};
 
 use super::decision::Decision;
-use super::features::{LevelTooLow, check_queue_level};
+use super::features::{LevelTooLow, check_group_level};
 use super::image::Image;
 use super::ownership::{Refusal, SettingsGuard, check_protection_level};
 use super::record::{Record, Resource};
@@ -254,7 +254,7 @@ impl<'a> ConfigControl<'a> {
             }
             Resource::Group(_) | Resource::GroupAuthors(_) => {
                 self.settings.validate_group(overrides)?;
-                check_queue_level(self.image, overrides)?;
+                check_group_level(self.image, overrides)?;
             }
             Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {

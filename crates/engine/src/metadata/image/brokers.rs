@@ -51,6 +51,7 @@ impl Image {
         if self.registered_broker(id, epoch).is_ok() {
             Arc::make_mut(&mut self.brokers).remove(&id);
             self.set_drain(id, None);
+            self.set_scaling(id, None);
             self.set_degradation(id, None);
         }
     }

@@ -1,9 +1,12 @@
-//! Drains, the disruption lease and balancing requests.
+//! Drains, brokers that are being added or removed, the disruption lease and balancing requests.
 
 use std::sync::Arc;
 
+use wire::private::Scaling;
+
 use super::Image;
 use crate::ids::BrokerId;
+use crate::metadata::record::Record;
 
 /// The kind of drain: what is moved off a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +40,35 @@ impl Image {
             }
             None => {}
         }
+    }
+
+    pub(super) fn set_scaling(&mut self, id: BrokerId, scaling: Option<Scaling>) {
+        let scalings = Arc::make_mut(&mut self.scalings);
+        match scaling.filter(|_| self.brokers.contains_key(&id)) {
+            Some(scaling) => scalings.insert(id, scaling),
+            None => scalings.remove(&id),
+        };
+    }
+
+    /// Returns whether a broker is being added or removed.
+    pub fn scaling(&self, id: BrokerId) -> Option<Scaling> {
+        self.scalings.get(&id).copied()
+    }
+
+    /// Returns the brokers that are being added or removed, in ID order.
+    pub fn scalings(&self) -> impl Iterator<Item = (BrokerId, Scaling)> {
+        self.scalings.iter().map(|(id, scaling)| (*id, *scaling))
+    }
+
+    /// Returns the record that changes a broker's state, if the feature level has it.
+    pub(in crate::metadata) fn scaling_record(
+        &self,
+        id: BrokerId,
+        scaling: Option<Scaling>,
+    ) -> Option<Record> {
+        let record = Record::Scaling { id, scaling };
+        (self.scaling(id) != scaling && self.require_level(record.level()).is_ok())
+            .then_some(record)
     }
 
     /// Returns the broker's drain, if it has one.

@@ -1,6 +1,10 @@
 //! Estimates the memory that the cluster metadata uses, so that the controller can reject requests
 //! that would exceed the limit (ADR 0030).
 
+use std::sync::Arc;
+
+use wire::ownership::Ownership;
+
 use super::{Image, Mirror, MirrorLink, NameHistory, Partition, Topic};
 use crate::metadata::internal::is_internal;
 use crate::metadata::record::{Record, Resource};
@@ -145,9 +149,14 @@ impl Image {
                 self.topic_footprint(it, name, history.as_deref()).plus(before.times(-1))
             }),
             Record::Owner { object, ownership } => {
-                let size =
-                    Footprint::from_bytes(SMALL_ENTRY_BYTES + STRING_COPIES * object.name.len());
-                Some(size.presence_change(self.owners.contains_key(object), ownership.is_some()))
+                let size = |ownership: Option<&Arc<Ownership>>| {
+                    let text = |it: &Ownership| {
+                        object.name.len() + it.memory.as_deref().map_or(0, str::len)
+                    };
+                    let bytes = ownership.map(|it| SMALL_ENTRY_BYTES + STRING_COPIES * text(it));
+                    Footprint::from_bytes(bytes.unwrap_or(0))
+                };
+                Some(size(ownership.as_ref()).plus(size(self.owners.get(object)).times(-1)))
             }
             Record::Partition { topic_id, index, partition } => {
                 let topic = self.topic_by_id(*topic_id);
@@ -211,7 +220,7 @@ impl Image {
                     .presence_change(security.acls.contains(acl), *is_present)
             }
             SecurityRecord::Credential(key, credential) => {
-                let size = |it: Option<&std::sync::Arc<crate::security::Credential>>| {
+                let size = |it: Option<&Arc<crate::security::Credential>>| {
                     let salt = it.map(|it| Footprint::from_bytes(STRING_COPIES * it.salt.len()));
                     salt.map(|it| it.plus(Footprint::entry(&[&key.0]))).unwrap_or_default()
                 };

@@ -33,6 +33,7 @@ use std::sync::Arc;
 use config::Properties;
 use imbl::{OrdMap, OrdSet};
 use wire::ownership::{Object, Ownership};
+use wire::private::Scaling;
 
 use super::incarnation::ClusterIncarnation;
 use super::record::{Record, Resource};
@@ -46,6 +47,7 @@ pub struct Image {
     features: Arc<BTreeMap<Arc<str>, i16>>,
     brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
     drains: Arc<BTreeMap<BrokerId, Drain>>,
+    scalings: Arc<BTreeMap<BrokerId, Scaling>>,
     degradations: Arc<BTreeMap<BrokerId, Degradation>>,
     lease: Option<Arc<Lease>>,
     /// Whether a rebalance of replicas and leaders over the brokers was requested.
@@ -115,6 +117,7 @@ impl Image {
             Record::UnregisterBroker { id, epoch } => self.unregister_broker(*id, *epoch),
             Record::Degraded { id, degradation } => self.set_degradation(*id, *degradation),
             Record::Drain { id, drain } => self.set_drain(*id, *drain),
+            Record::Scaling { id, scaling } => self.set_scaling(*id, *scaling),
             Record::Lease { lease } => self.lease = lease.clone().map(Arc::new),
             Record::Balance { is_requested } => self.is_balance_requested = *is_requested,
             Record::BrokerEpochs { last } => {
@@ -184,6 +187,7 @@ impl Image {
         );
         let drains = self.drains.iter();
         records.extend(drains.map(|(id, drain)| Record::Drain { id: *id, drain: Some(*drain) }));
+        records.extend(self.scalings().map(|(id, it)| Record::Scaling { id, scaling: Some(it) }));
         let degradations = self.degradations();
         records.extend(degradations.map(|(id, it)| Record::Degraded { id, degradation: Some(it) }));
         let lease = self.lease.iter().map(|lease| Lease::clone(lease));
@@ -253,6 +257,11 @@ impl Image {
             }));
         }
         records
+    }
+
+    /// Whether no owner has changed since the `earlier` image. It may be false although none has.
+    pub fn has_same_owners(&self, earlier: &Self) -> bool {
+        self.owners.ptr_eq(&earlier.owners)
     }
 
     /// Returns the owner of an object, if a resource declares it.

@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use wire::private::Scaling;
+
 use crate::ids::{BrokerId, TopicId, TopicPartition};
 
 use super::super::capacity::{Capacities, FILL_MAX_PERCENT, Room};
@@ -141,11 +143,25 @@ impl<'a> DrainControl<'a> {
             return Decision::reply_only(Err(error.into()));
         }
         let record = Record::Drain { id, drain };
-        let records = self.replication.with_partition_changes(id, record, |change| match drain {
-            Some(_) => change.drain_leadership(id),
-            None => change.restore_preferred_leader(id),
-        });
+        let mut records =
+            self.replication.with_partition_changes(id, record, |change| match drain {
+                Some(_) => change.drain_leadership(id),
+                None => change.restore_preferred_leader(id),
+            });
+        if self.image.drain(id) == Some(Drain::All) {
+            let is_broker = self.image.broker(id).is_some_and(|it| !it.is_controller_only);
+            records.extend(self.image.scaling_record(id, is_broker.then_some(Scaling::Joining)));
+        }
         Decision { records, reply: Ok(()) }
+    }
+
+    /// Starts to move all replicas off a broker that a scale-down is to remove.
+    pub fn drain_for_removal(&self, id: BrokerId) -> Decision<Result<(), DrainBrokerError>> {
+        let mut decision = self.drain_broker(id, Some(Drain::All));
+        if decision.reply.is_ok() {
+            decision.records.extend(self.image.scaling_record(id, Some(Scaling::Leaving)));
+        }
+        decision
     }
 
     /// Advances all drains. Moves the leaderships that have become movable, and starts

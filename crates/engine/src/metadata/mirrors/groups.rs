@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::{Properties, SecurityConfig, Settings};
+use config::{Properties, ResetTokens, SecurityConfig, Settings};
 use wire::acl::{Operation, ResourceType};
 use wire::mirror::{Problem, ProblemReason, SourceSettings};
 use wire::ownership::{Actor, Change, ObjectKind};
@@ -13,7 +13,7 @@ use super::ItemResults;
 use super::records::mirror_record;
 use crate::metadata::configs::{AlterConfigs, ConfigControl, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
 use crate::metadata::decision::Decision;
-use crate::metadata::features::LEVEL_MIRROR_HISTORY;
+use crate::metadata::features::{LEVEL_INTENT, LEVEL_MIRROR_HISTORY};
 use crate::metadata::image::{FormerMirror, Image, Mirror};
 use crate::metadata::record::{Record, Resource};
 
@@ -147,6 +147,15 @@ impl<'a> MirrorGroups<'a> {
         let of_standby =
             sync.predecessor.as_ref().and_then(|former| former.local_group_settings.get(id));
         for key in keys {
+            if key == ResetTokens::KEY {
+                // A token that either cluster has seen must not run here.
+                let mut tokens = ResetTokens::of_group(&current);
+                tokens.merge(&ResetTokens::of_group(wanted));
+                if self.image.require_level(LEVEL_INTENT).is_ok() {
+                    plan.overrides.insert(key, tokens.to_string());
+                }
+                continue;
+            }
             let is_ignored = of_standby
                 .and_then(|own| own.get(&key))
                 .is_some_and(|own| wanted.get(&key) == Some(own));
@@ -267,6 +276,7 @@ pub(super) fn local_group_settings(
         let Resource::Group(id) = resource else { continue };
         let copied = mirror.history.group_settings.get(&**id);
         let mut local = Properties::clone(&image.config(resource));
+        local.remove(ResetTokens::KEY);
         local.retain(|key, value| copied.and_then(|copied| copied.get(key)) != Some(value));
         if follows(id) && !local.is_empty() && groups.len() < GROUPS_MAX {
             groups.insert(id.to_string(), local);

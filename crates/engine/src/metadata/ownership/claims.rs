@@ -9,7 +9,7 @@ use wire::ownership::{Actor, Claim, Object, ObjectKind, Owner, OwnerKind, Owners
 
 use super::Refusal;
 use crate::metadata::decision::Decision;
-use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
+use crate::metadata::features::{LEVEL_INTENT, LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::Image;
 use crate::metadata::record::Record;
 use crate::metadata::security::NAME_BYTES_MAX;
@@ -27,7 +27,11 @@ pub fn alter_owners(
     let users = LazyCell::new(|| users_with(image, |_| true));
     let mut image = image.clone();
     let mut records = Vec::new();
-    let results = claims.into_iter().map(|claim| {
+    let has_memory = image.require_level(LEVEL_INTENT).is_ok();
+    let results = claims.into_iter().map(|mut claim| {
+        if !has_memory {
+            claim.ownership = claim.ownership.as_ref().map(without_memory);
+        }
         let has_access =
             claim.object.kind == ObjectKind::User && users.contains(&*claim.object.name);
         let result = next_ownership(&image, &claim, has_access);
@@ -104,9 +108,12 @@ fn next_ownership(
             }
             current => Ok(current
                 .filter(|_| has_access)
-                .map(|it| Ownership { is_orphaned: true, ..it.clone() })),
+                .map(|it| Ownership { is_orphaned: true, ..without_memory(it) })),
         };
     };
+    if wanted.memory.as_ref().is_some_and(|it| it.len() > Ownership::MEMORY_BYTES_MAX) {
+        return Err(Refusal::Limit("the owner's memory exceeds 8 KiB"));
+    }
     let is_pipeline = |it: &Owner| matches!(it.kind, OwnerKind::Connect | OwnerKind::Connector);
     match facts.ownership {
         Some(current) if current.owner == wanted.owner => return Ok(Some(wanted.clone())),
@@ -165,7 +172,13 @@ pub(in crate::metadata) fn protecting_orphan(former: &Ownership) -> Ownership {
         protection: Protection::Tools,
         used_by: None,
         is_orphaned: true,
+        memory: None,
     }
+}
+
+/// Returns an owner without what the operator has recorded for its resource.
+pub(in crate::metadata) fn without_memory(ownership: &Ownership) -> Ownership {
+    Ownership { memory: None, ..ownership.clone() }
 }
 
 /// Returns the Mirror resource that copies into the object.

@@ -10,7 +10,7 @@ mod settings;
 mod tests;
 
 pub use self::claims::alter_owners;
-pub(super) use self::claims::{protecting_orphan, revoked_orphans};
+pub(super) use self::claims::{protecting_orphan, revoked_orphans, without_memory};
 pub use self::rules::Refusal;
 pub(super) use self::rules::{Facts, decide};
 pub use self::settings::SettingsGuard;

@@ -101,7 +101,7 @@ pub(in crate::metadata) fn decide(
         }
         _ => {}
     }
-    let Some(Ownership { owner, protection, used_by, is_orphaned }) = ownership else {
+    let Some(Ownership { owner, protection, used_by, is_orphaned, .. }) = ownership else {
         return Ok(());
     };
     let foreign = || Err(Refusal::Foreign(object.clone(), owner.clone()));

@@ -11,7 +11,7 @@ use crate::metadata::decision::Decision;
 use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::{Deletion, FormerName, NameHistory, Partition, Topic, deleted_name};
 use crate::metadata::internal::is_internal;
-use crate::metadata::ownership::Refusal;
+use crate::metadata::ownership::{Refusal, without_memory};
 use crate::metadata::record::Record;
 
 use super::{TopicDeletion, TopicRef, count_occurrences};
@@ -98,7 +98,7 @@ impl TopicDeletion<'_> {
         }
         let object = Object::new(ObjectKind::Topic, &topic.name);
         self.image.check_change(self.actor, &object, Change::Delete)?;
-        let ownership = self.image.ownership(&object).cloned();
+        let ownership = self.image.ownership(&object).map(|it| Arc::new(without_memory(it)));
         // An owner that is gone protected this topic, and not its name.
         let release = ownership
             .as_ref()

@@ -108,6 +108,8 @@ pub mod response {
         pub lagging: i32,
         /// In every version; tag 1.
         pub degraded_reason: Str,
+        /// In every version; tag 2.
+        pub scaling: Str,
         /// In every version.
         pub features: Vec<SupportedFeature>,
         /// Tagged fields that this build does not know.
@@ -138,6 +140,7 @@ pub mod response {
                 storage_limit: -1,
                 lagging: -1,
                 degraded_reason: Str::EMPTY,
+                scaling: Str::EMPTY,
                 features: Vec::new(),
                 unknown: TaggedFields::EMPTY,
             }
@@ -168,6 +171,7 @@ pub mod response {
                 storage_limit: if v >= 1 { r.i64()? } else { -1 },
                 lagging: -1,
                 degraded_reason: Str::EMPTY,
+                scaling: Str::EMPTY,
                 features: r.array(true, 6, |r| SupportedFeature::read(r, v))?,
                 unknown: TaggedFields::EMPTY,
             };
@@ -182,6 +186,11 @@ pub mod response {
                     1 => {
                         let r = &mut field;
                         this.degraded_reason = r.str(true)?;
+                        r.finish()?;
+                    }
+                    2 => {
+                        let r = &mut field;
+                        this.scaling = r.str(true)?;
                         r.finish()?;
                     }
                     _ => this.unknown.push(tag, field.take_rest()),
@@ -215,8 +224,12 @@ pub mod response {
             w.array(true, &self.features, |w, x| x.write(w, v))?;
             let tag_0 = self.lagging != -1;
             let tag_1 = !self.degraded_reason.is_empty();
+            let tag_2 = !self.scaling.is_empty();
             let mut unknown = self.unknown.as_slice();
-            w.tag_count(usize::from(tag_0) + usize::from(tag_1), &self.unknown)?;
+            w.tag_count(
+                usize::from(tag_0) + usize::from(tag_1) + usize::from(tag_2),
+                &self.unknown,
+            )?;
             if tag_0 {
                 w.tag(&mut unknown, 0, |w| {
                     w.i32(self.lagging);
@@ -226,6 +239,12 @@ pub mod response {
             if tag_1 {
                 w.tag(&mut unknown, 1, |w| {
                     w.str(true, &self.degraded_reason)?;
+                    Ok(())
+                })?;
+            }
+            if tag_2 {
+                w.tag(&mut unknown, 2, |w| {
+                    w.str(true, &self.scaling)?;
                     Ok(())
                 })?;
             }

@@ -11,19 +11,47 @@ pub mod request {
         pub broker_id: i32,
         /// In every version.
         pub mode: i8,
+        /// In every version; tag 0.
+        pub is_for_removal: bool,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl DrainBrokerRequest {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self { broker_id: r.i32()?, mode: r.i8()?, unknown: r.tags(true)? })
+            let mut this = Self {
+                broker_id: r.i32()?,
+                mode: r.i8()?,
+                is_for_removal: false,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.is_for_removal = r.bool()?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.i32(self.broker_id);
             w.i8(self.mode);
-            w.tags(true, &self.unknown, "DrainBrokerRequest", v)
+            let tag_0 = self.is_for_removal;
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.bool(self.is_for_removal);
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 

@@ -44,13 +44,15 @@ pub mod request {
         pub previous_owner: Option<Str>,
         /// In every version.
         pub may_adopt: bool,
+        /// In every version; tag 0.
+        pub memory: Str,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl OwnerChange {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 kind: r.str(true)?,
                 name: r.str(true)?,
                 owner: r.str_opt(true)?,
@@ -58,11 +60,24 @@ pub mod request {
                 used_by: r.str_opt(true)?,
                 previous_owner: r.str_opt(true)?,
                 may_adopt: r.bool()?,
-                unknown: r.tags(true)?,
-            })
+                memory: Str::EMPTY,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.memory = r.str(true)?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.str(true, &self.kind)?;
             w.str(true, &self.name)?;
             w.str_opt(true, self.owner.as_ref())?;
@@ -70,7 +85,16 @@ pub mod request {
             w.str_opt(true, self.used_by.as_ref())?;
             w.str_opt(true, self.previous_owner.as_ref())?;
             w.bool(self.may_adopt);
-            w.tags(true, &self.unknown, "OwnerChange", v)
+            let tag_0 = !self.memory.is_empty();
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.str(true, &self.memory)?;
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 

@@ -97,31 +97,55 @@ pub mod response {
         pub used_by: Option<Str>,
         /// In every version.
         pub is_orphaned: bool,
+        /// In every version; tag 0.
+        pub memory: Str,
         /// Tagged fields that this build does not know.
         pub unknown: TaggedFields,
     }
 
     impl OwnedObject {
         fn read(r: &mut Reader, _v: i16) -> Result<Self, DecodeError> {
-            Ok(Self {
+            let mut this = Self {
                 kind: r.str(true)?,
                 name: r.str(true)?,
                 owner: r.str(true)?,
                 protection: r.str(true)?,
                 used_by: r.str_opt(true)?,
                 is_orphaned: r.bool()?,
-                unknown: r.tags(true)?,
-            })
+                memory: Str::EMPTY,
+                unknown: TaggedFields::EMPTY,
+            };
+            for _ in 0..r.tag_count()? {
+                let (tag, mut field) = r.tag()?;
+                match tag {
+                    0 => {
+                        let r = &mut field;
+                        this.memory = r.str(true)?;
+                        r.finish()?;
+                    }
+                    _ => this.unknown.push(tag, field.take_rest()),
+                }
+            }
+            Ok(this)
         }
 
-        fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {
+        fn write(&self, w: &mut Writer, _v: i16) -> Result<(), EncodeError> {
             w.str(true, &self.kind)?;
             w.str(true, &self.name)?;
             w.str(true, &self.owner)?;
             w.str(true, &self.protection)?;
             w.str_opt(true, self.used_by.as_ref())?;
             w.bool(self.is_orphaned);
-            w.tags(true, &self.unknown, "OwnedObject", v)
+            let tag_0 = !self.memory.is_empty();
+            let mut unknown = self.unknown.as_slice();
+            w.tag_count(usize::from(tag_0), &self.unknown)?;
+            if tag_0 {
+                w.tag(&mut unknown, 0, |w| {
+                    w.str(true, &self.memory)?;
+                    Ok(())
+                })?;
+            }
+            w.tags_rest(unknown)
         }
     }
 

@@ -15,6 +15,7 @@ mod console;
 mod migration;
 mod mirrors;
 mod recreation;
+mod service_accounts;
 mod takeover;
 mod tenants;
 mod users;
@@ -97,6 +98,14 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: false,
         needs_testbed: true,
         run: takeover::run,
+    },
+    Scenario {
+        number: 116,
+        name: "Java, Go and Python clients log in with a ServiceAccount's token, and other tokens are refused",
+        time_limit: Duration::from_secs(600),
+        is_smoke: false,
+        needs_testbed: true,
+        run: service_accounts::run,
     },
 ];
 

@@ -7,12 +7,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Condition: the resource matches its spec.
-pub const READY: &str = "Ready";
-/// Condition: reconciliation is in progress and needs no intervention (kstatus).
-pub const RECONCILING: &str = "Reconciling";
-/// Condition: reconciliation cannot continue without manual intervention (kstatus).
-pub const STALLED: &str = "Stalled";
+mod table;
+
+pub use table::*;
 
 /// The `status.observedGeneration` that the API server gives a new resource. Helm and Flux would take a
 /// resource without one for ready.
