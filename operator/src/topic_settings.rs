@@ -60,12 +60,7 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
         set("retention.bytes", bytes.to_string());
     }
     if let Some(policy) = cleanup_policy {
-        let name = match policy {
-            CleanupPolicy::Delete => "delete",
-            CleanupPolicy::Compact => "compact",
-            CleanupPolicy::CompactAndDelete => "compact,delete",
-        };
-        set("cleanup.policy", name.to_owned());
+        set("cleanup.policy", cleanup_policy_name(*policy).to_owned());
     }
     if let Some(tiering) = tiering {
         set("remote.storage.enable", tiering.enabled.to_string());
@@ -127,6 +122,14 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Rejection>
         }
     }
     Ok(settings)
+}
+
+fn cleanup_policy_name(policy: CleanupPolicy) -> &'static str {
+    match policy {
+        CleanupPolicy::Delete => "delete",
+        CleanupPolicy::Compact => "compact",
+        CleanupPolicy::CompactAndDelete => "compact,delete",
+    }
 }
 
 fn compression_name(compression: Compression) -> &'static str {

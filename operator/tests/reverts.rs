@@ -217,7 +217,7 @@ async fn run_history(
         let mut may_move_offsets = false;
         match *action {
             Action::Edit(partitions, hours, undelete) => {
-                commits.push((partitions, hours, undelete))
+                commits.push((partitions, hours, undelete));
             }
             Action::Revert => commits.push(commits[commits.len().saturating_sub(2)]),
             Action::DeleteAndRevert => {

@@ -42,6 +42,8 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ctx.kubectl(&["create", "serviceaccount", "billing"])?;
     let right = token(ctx, "billing", AUDIENCE)?;
     std::fs::write(dir.join("token"), &right)?;
+    // The Go program reads this file for every mechanism.
+    std::fs::write(dir.join("password"), "")?;
     check_java_settings(ctx, dir)?;
     for library in libraries {
         round_trip(ctx, dir, library).context(library.name())?;
