@@ -482,9 +482,9 @@
   kind: Topic
   spec: {clusterRef: {name: demo}, config: {segment.ms: "1"}, unmanagedConfig: [segment.ms]}
   errors: [spec.unmanagedConfig]
-- case: a codec in lower case
+- case: a codec in upper case
   kind: Topic
-  spec: {clusterRef: {name: demo}, compression: zstd}
+  spec: {clusterRef: {name: demo}, compression: ZSTD}
   errors: [spec.compression]
 - case: an unmanaged setting twice
   kind: Topic

@@ -1981,7 +1981,7 @@ spec:
           rule: "!has(oldSelf.spec.tieredStorage) || (has(self.spec.tieredStorage) && self.spec.tieredStorage.bucket == oldSelf.spec.tieredStorage.bucket) || !has(oldSelf.status) || !has(oldSelf.status.clusterId) || (has(oldSelf.status.bucket) && (!oldSelf.status.bucket.inUse || (has(self.spec.tieredStorage) && self.spec.tieredStorage.bucket == oldSelf.status.bucket.url)))"
         - fieldPath: .spec.nodePools
           message: "firstId and roles are immutable once a pool has pods; hint: add a second pool"
-          rule: "!has(self.spec.nodePools) || !has(oldSelf.spec.nodePools) || !has(oldSelf.status) || !has(oldSelf.status.brokers) || oldSelf.spec.nodePools.all(old, self.spec.nodePools.all(new, new.name != old.name || (new.firstId == old.firstId && (has(new.roles) ? new.roles : 'Combined') == (has(old.roles) ? old.roles : 'Combined'))) || !oldSelf.status.brokers.exists(it, has(it.pod) && it.id >= old.firstId && it.id < old.firstId + 100))"
+          rule: "!has(self.spec.nodePools) || !has(oldSelf.spec.nodePools) || !has(oldSelf.status) || !has(oldSelf.status.brokers) || oldSelf.spec.nodePools.all(old, self.spec.nodePools.all(new, new.name != old.name || (new.firstId == old.firstId && (has(new.roles) ? new.roles : 'Combined') == (has(old.roles) ? old.roles : 'Combined'))) || !oldSelf.status.brokers.exists(it, has(it.pod) && it.pod.contains('-' + old.name + '-')))"
     served: true
     storage: true
     subresources:

@@ -38,6 +38,12 @@ pub(super) fn read(path: &Path) -> Result<Properties, Failure> {
         if key == "basic.auth.user.info" || key.starts_with("schema.registry.") {
             continue;
         }
+        // Java needs this handler to read a token as `klamm` does.
+        if key == "sasl.login.callback.handler.class"
+            && value.trim().ends_with(".oauthbearer.OAuthBearerLoginCallbackHandler")
+        {
+            continue;
+        }
         if !ClientSecurity::is_known_property(key)
             && ![BOOTSTRAP, CLIENT_ID, PASSWORD_FILE].contains(&key)
         {

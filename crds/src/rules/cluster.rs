@@ -73,14 +73,13 @@ pub(super) const TRANSITIONS: &[Transition<Cluster>] = &[
               !has(oldSelf.status.brokers) || oldSelf.spec.nodePools.all(old, \
               self.spec.nodePools.all(new, new.name != old.name || (new.firstId == old.firstId && \
               (has(new.roles) ? new.roles : 'Combined') == (has(old.roles) ? old.roles : 'Combined'))) || \
-              !oldSelf.status.brokers.exists(it, has(it.pod) && it.id >= old.firstId && \
-              it.id < old.firstId + 100))",
+              !oldSelf.status.brokers.exists(it, has(it.pod) && it.pod.contains('-' + old.name + '-')))",
         message: "firstId and roles are immutable once a pool has pods; hint: add a second pool",
         is_allowed: |new, old| {
             let has_pods = |pool: &NodePool| {
-                let ids = pool.first_id..pool.first_id + 100;
+                let infix = format!("-{}-", pool.name);
                 let mut brokers = old.status.iter().flat_map(|it| &it.brokers);
-                brokers.any(|it| it.pod.is_some() && ids.contains(&it.id))
+                brokers.any(|it| it.pod.as_ref().is_some_and(|pod| pod.contains(&infix)))
             };
             old.spec.node_pools.iter().filter(|pool| has_pods(pool)).all(|old| {
                 let mut same_name = new.spec.node_pools.iter().filter(|it| it.name == old.name);

@@ -25,7 +25,7 @@ impl Cluster {
         result.map_err(|error: UpdateFeaturesError| error.reason)
     }
 
-    fn at_level(mut self, level: i16) -> Self {
+    pub(in crate::metadata) fn at_level(mut self, level: i16) -> Self {
         self.update(level, UpdateType::SafeDowngrade).expect("no state is lost");
         self
     }

@@ -346,6 +346,22 @@ fn balance_request_is_cleared_when_the_plan_is_empty() {
 }
 
 #[test]
+fn a_new_or_returning_broker_is_joining_until_a_balance_has_included_it() {
+    use wire::private::Scaling::{Joining, Leaving};
+    let mut cluster = Cluster::with_brokers(1);
+    create_assigned(&mut cluster, "t", "1/1");
+    join(&mut cluster, 2, "");
+    let states = |cluster: &Cluster| [1, 2].map(|id| cluster.image.scaling(BrokerId(id)));
+    assert_eq!(states(&cluster), [None, Some(Joining)]);
+    balance(&mut cluster, &Loads::default(), 2);
+    assert_eq!(states(&cluster), [None, None]);
+    cluster.run(|c| c.drains().drain_for_removal(BrokerId(2))).unwrap();
+    assert_eq!(states(&cluster), [None, Some(Leaving)]);
+    cluster.run(|c| c.drains().drain_broker(BrokerId(2), None)).unwrap();
+    assert_eq!(states(&cluster), [None, Some(Joining)]);
+}
+
+#[test]
 fn reassignments_in_progress_count_as_complete() {
     let mut cluster = Cluster::with_brokers(3);
     create_assigned(&mut cluster, "t", "1/1/1/2/2/2");

@@ -253,3 +253,21 @@ fn the_console_does_not_shorten_an_internal_topic() {
     let object = Object::new(ObjectKind::Topic, "__consumer_offsets");
     assert!(decide(&Actor::Console, &object, Change::ShortenRetention, &Facts::default()).is_err());
 }
+
+#[test]
+fn an_owners_memory_is_bounded_and_needs_its_level() {
+    let object = Object::new(ObjectKind::Topic, "orders");
+    let limit = Ownership::MEMORY_BYTES_MAX;
+    for (level, bytes, expected) in
+        [(11, limit, Some(Some(limit))), (11, limit + 1, None), (10, 1, Some(None))]
+    {
+        let mut cluster = Cluster::with_brokers(1).at_level(level);
+        let ownership = Ownership::parse("Topic shop/orders", "None", None).unwrap();
+        let ownership = Some(ownership.with_memory(&"m".repeat(bytes)));
+        let claim =
+            Claim { object: object.clone(), ownership, previous_owner: None, may_adopt: false };
+        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap();
+        let kept = cluster.image.ownership(&object).map(|it| it.memory.as_deref().map(str::len));
+        assert_eq!(kept, expected, "level {level}, {bytes} bytes");
+    }
+}
