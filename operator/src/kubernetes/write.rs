@@ -100,8 +100,9 @@ impl Writer {
 
     /// Sets the storage request of a claim.
     pub(super) async fn expand(&self, claim: &dyn Object, size: &str) -> Result<(), PlatformError> {
-        self.merge(claim, json!({ "spec": { "resources": { "requests": { "storage": size } } } }))
-            .await
+        let metadata = json!({ "annotations": { render::REQUESTED_SIZE_ANNOTATION: size } });
+        let spec = json!({ "resources": { "requests": { "storage": size } } });
+        self.merge(claim, json!({ "metadata": metadata, "spec": spec })).await
     }
 
     /// Scales a StatefulSet to this range of ordinals.

@@ -76,6 +76,8 @@ pub const POOL_LABEL: &str = "klamm.io/pool";
 pub const CLUSTER_ID_LABEL: &str = "klamm.io/cluster-id";
 /// On a claim whose cluster ID label is that of a clone: the ID of the original.
 pub const CLONE_OF_ANNOTATION: &str = "klamm.io/clone-of";
+/// On a claim: the size that the operator has requested last. It never lowers a request that someone else has made.
+pub const REQUESTED_SIZE_ANNOTATION: &str = "klamm.io/requested-size";
 /// The label that marks a volume's cluster as formed, so that empty brokers do not form a second
 /// one.
 pub const FORMED_LABEL: &str = "klamm.io/formed";

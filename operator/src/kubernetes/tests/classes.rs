@@ -100,10 +100,16 @@ fn an_unbound_claim_of_an_earlier_spec_is_deleted_unless_it_has_a_source() {
 }
 
 #[test]
-fn a_request_is_lowered_only_to_more_than_the_volume_has() {
-    for (declared, requested, reason) in [("2Gi", "2Gi", ""), ("512Mi", "2Ti", "CannotShrink")] {
+fn only_the_operators_request_is_lowered_and_only_to_more_than_the_volume_has() {
+    for (before, declared, requested, reason) in [
+        ("1Gi", "2Gi", "2Gi", ""),
+        ("1Gi", "512Mi", "2Ti", "CannotShrink"),
+        ("2Ti", "2Gi", "2Ti", "CannotShrink"),
+    ] {
         run(async |mut fixture| {
-            put_claim(&fixture, "Bound", "2Ti", &json!({}));
+            put_claim(&fixture, "Bound", before, &json!({}));
+            fixture.declare(&storage("2Ti", "slow"));
+            fixture.settle().await;
             fixture.declare(&storage(declared, "slow"));
             fixture.settle().await;
             let claim = fixture.server.object(WatchedKind::Claim, "data-demo-0").unwrap();

@@ -150,13 +150,17 @@ fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Claim> {
 }
 
 /// Returns the used claims that request less than the declared size, with that size. So are those whose volume is
-/// smaller and has not grown to a larger request. An unbound claim cannot be expanded.
+/// smaller and has not grown to the operator's larger request. An unbound claim cannot be expanded.
 fn undersized_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Claim, String)> {
     let with_size = |claim: Claim| {
         let (declared, _) = cluster.spec.storage_of(claim.label(render::POOL_LABEL));
         let (requested, wanted) = (claim.requested_bytes()?, declared.bytes().ok()?);
         let capacity = claim.capacity().and_then(|it| it.bytes().ok()).unwrap_or(requested);
-        let needs_request = requested < wanted || (capacity < wanted && wanted < requested);
+        let own = claim.annotation(render::REQUESTED_SIZE_ANNOTATION);
+        let is_own =
+            own.is_some_and(|it| crds::Quantity(it.to_owned()).bytes().ok() == Some(requested));
+        let needs_request =
+            requested < wanted || (is_own && capacity < wanted && wanted < requested);
         let stays = claim.phase() == Some("Bound") && !classes::is_to_be_replaced(cluster, &claim);
         (stays && needs_request).then(|| (claim, declared.0.clone()))
     };
