@@ -55,6 +55,8 @@ pub(super) fn restore(resource: &Resource, memory: &str) -> Option<Resource> {
     for (field, kept) in serde_json::from_str::<Map<String, Value>>(memory).ok()? {
         value["status"][field] = kept;
     }
+    // Without this, the status would get the default generation, which marks it as absent. No spec has generation 0.
+    value["status"]["observedGeneration"] = json!(0);
     Resource::from_json(resource.kind(), value).ok().filter(|it| !is_blank(it))
 }
 

@@ -88,6 +88,12 @@ fn add_partitions(ctx: &mut TestContext<'_>) -> Result<()> {
     })?;
     let error = ctx.apply_expecting_error(&topic("orders", "partitions: 3"))?;
     ensure!(error.contains("cannot shrink"), "{error}");
+    // The brokers remember that the resource created the topic.
+    let remove = r#"[{"op": "remove", "path": "/status"}]"#;
+    ctx.kubectl(&["patch", KIND, "orders", "--subresource=status", "--type=json", "-p", remove])?;
+    ctx.wait_for_ready(KIND, "orders", "True InSync", SHORT_TIMEOUT)?;
+    let status = &ctx.get(KIND, "orders")?["status"];
+    ensure!(status["createdBy"] == "Resource", "{status}");
     Ok(())
 }
 
