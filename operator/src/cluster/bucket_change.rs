@@ -12,21 +12,29 @@ use crate::platform::RunningBrokers;
 /// Returns `status.bucket`. It is omitted while nothing tells whether the bucket is in use.
 pub(super) fn status(cluster: &Cluster, observed: &Observed) -> Option<BucketStatus> {
     let url = deployed(cluster, observed.running.as_ref())?;
-    Some(BucketStatus { url: url.to_owned(), in_use: is_in_use(cluster, observed, url)? })
+    let in_use = is_in_use(cluster, observed, url).or(recorded_use(cluster, url))?;
+    Some(BucketStatus { url: url.to_owned(), in_use })
 }
 
 /// Returns a rejection if the spec abandons a bucket that is, or may be, in use.
 pub(super) fn refusal(cluster: &Cluster, observed: &Observed) -> Option<Rejection> {
     let url = deployed(cluster, observed.running.as_ref())?;
     let has_formed = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
-    let is_refused = declared(cluster) != Some(url)
-        && is_in_use(cluster, observed, url).unwrap_or(has_formed || observed.kafka.is_ok());
+    let is_in_use = is_in_use(cluster, observed, url);
+    let is_refused =
+        declared(cluster) != Some(url) && is_in_use.unwrap_or(has_formed || observed.kafka.is_ok());
     is_refused.then(|| Rejection {
         reason: ClusterReason::ChangeRefused,
-        message: format!(
-            "the bucket {url} may have records that would become unreadable, so nothing was changed; \
-             hint: set tieredStorage.bucket to it again"
-        ),
+        message: match is_in_use {
+            Some(_) => format!(
+                "the bucket {url} is in use, and its records would become unreadable, so nothing was changed; \
+                 hint: set tieredStorage.bucket to it again"
+            ),
+            None => format!(
+                "the brokers have not said whether the bucket {url} has records, so nothing was changed; \
+                 hint: wait until all partitions have leaders, or set tieredStorage.bucket to it again"
+            ),
+        },
     })
 }
 
@@ -60,10 +68,17 @@ fn deployed<'a>(cluster: &'a Cluster, running: Option<&'a RunningBrokers>) -> Op
     }
 }
 
-/// A bucket that was in use once stays so.
+/// A bucket that was in use once stays so. That it was unused holds only while no broker runs to use it.
 fn is_in_use(cluster: &Cluster, observed: &Observed, url: &str) -> Option<bool> {
     let report = observed.bucket_report.as_ref().and_then(|it| it.as_ref().ok());
     let has_metadata = report.is_some_and(|it| matches!(it.restore, Restorability::Works { .. }));
-    let has_records = observed.kafka.as_ref().ok().and_then(|it| it.has_tiered_records);
-    has_metadata.then_some(true).max(has_records).max(recorded_use(cluster, url))
+    let recorded = recorded_use(cluster, url);
+    if has_metadata || recorded == Some(true) {
+        return Some(true);
+    }
+    match (&observed.kafka, &observed.description) {
+        (Ok(kafka), _) => kafka.has_tiered_records,
+        (Err(_), Ok(_)) => None,
+        (Err(_), Err(_)) => recorded,
+    }
 }

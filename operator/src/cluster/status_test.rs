@@ -273,7 +273,7 @@ fn a_bucket_can_be_left_only_while_it_is_known_to_be_unused() {
     // What the status says, what the brokers say, and whether removing the bucket is refused.
     for (recorded, has_tiered_records, is_refused) in [
         (Some(false), Some(false), false),
-        (Some(false), None, false),
+        (Some(false), None, true),
         (None, Some(false), false),
         (Some(false), Some(true), true),
         (Some(true), Some(false), true),
