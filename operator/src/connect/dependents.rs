@@ -8,7 +8,8 @@ use crds::conditions::{self, ConditionStatus, READY, STALLED};
 use crds::connect::{CONNECT_LABEL, ConnectReason};
 use crds::listener::Listener;
 use crds::security::AuthenticationType;
-use crds::{Cluster, Connect, Key, Kind, Resource};
+use crds::user::{AclOperation, AclResource, AclRule};
+use crds::{Cluster, Connect, Key, Kind, Resource, ResourcePolicy as _};
 use error_report::ErrorReport;
 use serde_json::{Value, json};
 
@@ -76,16 +77,36 @@ fn needs_rule(connect: &Connect, cluster: &Cluster, group: &str) -> bool {
         && Scope::for_namespace(&namespace, cluster).covers(group)
 }
 
-/// Returns the groups of sinks that get their own rules.
+/// Returns the groups of sinks that get their own rules. None loses its rule while a Connector's status does not tell
+/// its group, as after a restore.
 pub(crate) fn sink_groups(
     connect: &Connect,
     cluster: &Cluster,
     resources: &Resources,
 ) -> BTreeSet<String> {
     let key = crds::resource::key(Kind::Connect, &connect.metadata);
-    let groups =
-        resources.connectors(&key).filter_map(|connector| connector.status.as_ref()?.group.clone());
+    let mut groups = BTreeSet::new();
+    let mut is_complete = true;
+    for connector in resources.connectors(&key) {
+        groups.extend(connector.status.as_ref().and_then(|status| status.group.clone()));
+        is_complete &= connector.has_managed();
+    }
+    if !is_complete
+        && let Some(Resource::User(user)) = resources.get(&user_key(connect)).map(AsRef::as_ref)
+    {
+        let generated = user.spec.acls.iter().filter(|rule| !connect.spec.acls.contains(rule));
+        groups.extend(generated.filter_map(sink_group_of));
+    }
+    let groups = groups.into_iter();
     groups.filter(|group| needs_rule(connect, cluster, group)).take(SINK_GROUPS_MAX).collect()
+}
+
+/// Returns the group of a rule that [`user`] has made for a sink.
+fn sink_group_of(rule: &AclRule) -> Option<String> {
+    let is_for_sink = rule.resource == AclResource::Group
+        && !(rule.prefix || rule.deny || rule.host.is_some())
+        && rule.operations == [AclOperation::Read, AclOperation::Delete];
+    rule.name.clone().filter(|_| is_for_sink)
 }
 
 pub(crate) fn user_key(connect: &Connect) -> Key {

@@ -149,7 +149,7 @@ fn inputs(user: &User, cluster: Option<&Cluster>) -> Value {
         let status = it.status.as_ref().map(|status| (&status.security, &status.listeners));
         (&it.metadata.uid, it.metadata.generation, status)
     });
-    json!([meta.uid, meta.generation, meta.deletion_timestamp, cluster])
+    json!([meta.uid, meta.generation, meta.deletion_timestamp, user.status, cluster])
 }
 
 struct PlanExecutor<'a> {
