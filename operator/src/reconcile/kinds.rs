@@ -7,7 +7,7 @@ use client::admin::protection::Change;
 use crds::{Key, Kind, Resource};
 use error_report::ErrorReport;
 
-use super::status::emit_retained;
+use super::status::{emit_deleting, emit_retained};
 use super::{ReconcileResult, Requeue};
 use crate::cluster::{self, ClusterState};
 use crate::consumer_group::Progress;
@@ -31,6 +31,8 @@ pub(super) struct ResourceState {
     pub(super) progress: Option<Progress>,
     /// Whether a Topic's creation was sent, and its id is not recorded yet.
     pub(super) is_creating: bool,
+    /// Whether an Event has said that its deletion deletes data.
+    pub(super) has_announced_deletion: bool,
     /// When a Connect's plugins and connectors, or a Cluster's topics, were last listed.
     pub(super) listed_at: Option<Duration>,
     pub(super) siblings: super::siblings::SiblingWait,
@@ -141,6 +143,10 @@ pub(super) async fn reconcile(
         }
         emit_retained(platform, resource.cluster_key(), retention.message(resource));
         return ReconcileResult { requeue: Requeue::Settled, steps: 1, ..ReconcileResult::RETRY };
+    }
+    if deletion::is_about_to_delete(resource) && !state.has_announced_deletion {
+        state.has_announced_deletion = true;
+        emit_deleting(platform, resource);
     }
     let parent_state = || match (tenancy::admit(resource, resources), standing) {
         (Err(denial), _) => (ClusterState::Denied(denial), None),

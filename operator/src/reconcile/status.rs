@@ -90,6 +90,21 @@ fn is_warning(condition: &crds::Condition) -> bool {
             && condition.reason == ClusterReason::ConsoleDown.as_str())
 }
 
+/// Reports data that goes with its resource. The Event is about the Cluster, so that it outlives both.
+pub(super) fn emit_deleting(platform: &dyn Platform, resource: &Resource) {
+    let (noun, name) = (resource.kind().noun(), resource.policy().managed_name());
+    platform.emit(Event {
+        regarding: resource.cluster_key(),
+        is_warning: false,
+        reason: crds::topic::TopicReason::Deleting.as_str().to_owned(),
+        message: format!(
+            "{} is being deleted, and its deletionPolicy deletes {noun} {}",
+            resource.key(),
+            name.unwrap_or_default()
+        ),
+    });
+}
+
 /// Reports data that outlived its resource. The Event is about the Cluster, because the resource is gone.
 pub(super) fn emit_retained(platform: &dyn Platform, cluster: Key, message: String) {
     tracing::info!(resource = %cluster, "{message}");

@@ -9,6 +9,7 @@ mod entrances;
 mod manifests;
 mod oracle;
 mod platform;
+mod reverts;
 mod snapshot;
 mod steps;
 mod system;

@@ -24,6 +24,7 @@ pub(super) struct MemoryPlatform {
     pub(super) secrets: RefCell<BTreeMap<(String, String), Rc<Secret>>>,
     /// By namespace.
     pub(super) workers: BTreeMap<String, Rc<Worker>>,
+    events: RefCell<Vec<Event>>,
     next_uid: Cell<u64>,
     ledger_lock: tokio::sync::Mutex<()>,
 }
@@ -39,6 +40,7 @@ impl MemoryPlatform {
             workers,
             resources: RefCell::default(),
             secrets: RefCell::default(),
+            events: RefCell::default(),
             next_uid: Cell::new(0),
             ledger_lock: tokio::sync::Mutex::default(),
         }
@@ -78,6 +80,7 @@ impl MemoryPlatform {
 
     /// Starts a deletion. Protection does not stop it, as when the namespace is deleted.
     pub(super) fn delete(&self, key: &Key) {
+        self.events.take();
         let mut resource = Resource::clone(self.resources().get(key).unwrap());
         resource.meta_mut().deletion_timestamp = self.now();
         self.store(resource);
@@ -93,6 +96,23 @@ impl MemoryPlatform {
                 .is_some_and(|it| it.kind == key.kind.as_str() && it.name == key.name);
             !is_owned || secret.namespace != key.namespace
         });
+    }
+
+    /// Whether an Event has said that the last deletion of a resource deleted its data.
+    pub(super) fn has_announced_deletion(&self, key: &Key) -> bool {
+        let start = format!("{key} is being deleted, and its deletionPolicy deletes");
+        self.events.borrow().iter().any(|it| it.message.starts_with(&start))
+    }
+
+    /// Removes the status of the selected resources, as a restore from a backup does.
+    pub(super) fn lose_statuses(&self, is_selected: impl Fn(&Key) -> bool) {
+        for (key, resource) in self.resources().iter() {
+            if key.kind != Kind::Cluster && is_selected(key) {
+                let mut value = resource.to_json();
+                value["status"] = serde_json::Value::Null;
+                self.store(Resource::from_json(key.kind, value).unwrap());
+            }
+        }
     }
 
     fn worker(&self, connect: &Connect) -> &Worker {
@@ -154,7 +174,9 @@ impl Platform for MemoryPlatform {
         done(())
     }
 
-    fn emit(&self, _: Event) {}
+    fn emit(&self, event: Event) {
+        self.events.borrow_mut().push(event);
+    }
 }
 
 impl SecurityPlatform for MemoryPlatform {

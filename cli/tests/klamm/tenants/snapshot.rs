@@ -18,7 +18,7 @@ use super::system::{LOGIN_PORT, System};
 
 pub(super) struct Snapshot {
     pub(super) resources: Rc<Resources>,
-    topics: BTreeMap<&'static str, TopicState>,
+    pub(super) topics: BTreeMap<&'static str, TopicState>,
     /// The name of the mirror that each topic belongs to.
     pub(super) mirrors: BTreeMap<String, String>,
     /// By group and topic.
@@ -32,7 +32,8 @@ pub(super) struct Snapshot {
     pub(super) sink_offsets: BTreeMap<String, i64>,
 }
 
-struct TopicState {
+#[derive(Debug)]
+pub(super) struct TopicState {
     id: wire::Uuid,
     start: i64,
     end: i64,

@@ -43,6 +43,12 @@ impl Worker {
         self.port.into()
     }
 
+    /// Returns the group of the sink, and whether it is stopped.
+    pub(super) fn describe_sink(&self) -> String {
+        let group = self.sink.borrow().as_ref().map(|it| it[SINK_GROUP].clone());
+        format!("{group:?} {}", self.is_sink_stopped.get())
+    }
+
     pub(super) async fn start(&self, connect: &Connect, revision: &str) {
         if self.revision.replace(Some(revision.to_owned())).is_none() {
             append(&self.admin, &connect.storage_topics().configs).await;
