@@ -48,9 +48,12 @@ impl IncarnationControl<'_> {
         records
     }
 
+    /// Ends every registration. A node whose last start was interrupted would otherwise continue with its old broker
+    /// epoch, which the lost history may have used too.
     fn stopped_brokers(&self, change: fn(Broker) -> Broker) -> impl Iterator<Item = Record> {
         self.image.brokers().map(move |(id, broker)| {
-            let broker = change(Broker { fenced: true, ..Broker::clone(broker) });
+            let incarnation = wire::Uuid::ZERO;
+            let broker = change(Broker { fenced: true, incarnation, ..Broker::clone(broker) });
             Record::RegisterBroker { id, broker }
         })
     }
@@ -206,7 +209,7 @@ fn longer_retention(known: &TopicConfig, later: &TopicConfig) -> Vec<(&'static s
 mod tests {
     use super::*;
     use crate::ids::LeaderEpoch;
-    use crate::metadata::invariants_test::Cluster;
+    use crate::metadata::invariants_test::{Cluster, registration};
     use crate::metadata::{Controller, TopicRef, is_epoch_skip};
     use crate::tier::ObjectId;
 
@@ -233,6 +236,19 @@ mod tests {
     fn candidates(cluster: &Cluster) -> Vec<i32> {
         let topic = cluster.image.topics().next().unwrap();
         topic.partitions[0].last_known_elr.iter().map(|id| id.0).collect()
+    }
+
+    #[test]
+    fn a_start_that_was_interrupted_before_the_recovery_gets_a_new_epoch() {
+        let mut cluster = Cluster::with_brokers(3);
+        let register = |cluster: &mut Cluster| {
+            cluster.run(|c| c.brokers().register_broker(registration(4, 1))).unwrap()
+        };
+        let before = register(&mut cluster);
+        apply(&mut cluster, |c| {
+            c.incarnations().snapshot_recovery_records(BrokerId(1), wire::Uuid([5; 16]))
+        });
+        assert!(register(&mut cluster) > before + (1 << 32));
     }
 
     #[test]
