@@ -99,7 +99,7 @@ pub struct Queue {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended: Option<bool>,
     /// How long a worker may hold a record before it is redelivered, for example `45s`. By default,
-    /// brokers allow `15s` to `1m`.
+    /// brokers allow `15s` to `12h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock_duration: Option<Span>,
     /// The maximum number of delivery attempts for a record. By default, brokers allow up to 10.

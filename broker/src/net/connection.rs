@@ -455,7 +455,8 @@ where
             return (now >= deadline).then_some(CloseReason::SlowFrame);
         }
         let idle = now.saturating_sub(self.last_active_at);
-        (self.running.is_empty() && idle >= self.limits.idle_max).then_some(CloseReason::Idle)
+        let idle_max = self.limits.idle_max.max(self.next_request.allowed_silence());
+        (self.running.is_empty() && idle >= idle_max).then_some(CloseReason::Idle)
     }
 }
 

@@ -3,12 +3,14 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 /// Whether a connection has a queued request or was closed by the client.
 #[derive(Default)]
 pub(crate) struct NextRequest {
     is_waiting: Cell<bool>,
     is_closed: Cell<bool>,
+    allowed_silence: Cell<Duration>,
     waker: Cell<Option<Waker>>,
 }
 
@@ -25,6 +27,15 @@ impl NextRequest {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
+    }
+
+    /// Lets the next request take this long, even if that exceeds `connections.max.idle.ms`.
+    pub(crate) fn allow_silence(&self, time: Duration) {
+        self.allowed_silence.set(time);
+    }
+
+    pub(super) fn allowed_silence(&self) -> Duration {
+        self.allowed_silence.get()
     }
 
     /// Whether the client has closed its side, so that it may never read a response.

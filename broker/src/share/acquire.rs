@@ -170,7 +170,7 @@ impl ShareRead {
             if from >= partition.replica.borrow().offsets().high_watermark {
                 return Ok(());
             }
-            let bytes = sizes.bytes_for(self.demand.records.min(available.end - from));
+            let bytes = sizes.bytes_for(self.demand.wanted().min(available.end - from));
             let mut result = read(
                 share,
                 partition.id,

@@ -18,7 +18,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::LeaderEpoch;
-use engine::share::{Acknowledgements, SessionEnd, SessionKey, ShareError};
+use engine::share::{Acknowledgements, Ending, SessionKey, ShareError};
 use tokio::sync::{Mutex, oneshot};
 use wire::ErrorCode;
 use world::tasks::spawn_local;
@@ -115,7 +115,7 @@ impl SharePartitions {
     }
 
     /// Releases the locks of a session that has ended.
-    pub(crate) fn release(&self, session: &SessionKey, end: SessionEnd) {
+    pub(crate) fn release(&self, session: &SessionKey, end: Ending) {
         let now = self.replicas.now().tick;
         for partition in self.loaded.borrow().values().filter_map(|it| it.get(&session.group)) {
             partition.change(|state| state.end_session(&session.member, end, now));

@@ -9,13 +9,13 @@ fn yaml(spec: &str) -> String {
 
 #[test]
 fn a_declared_queue_is_validated_configured_and_reset() {
-    let up = Up::with(&yaml("queue: {lockDuration: 1h}"));
+    let up = Up::with(&yaml("queue: {lockDuration: 13h}"));
     let wait_for_output = |command: &str, text: &str| {
         let words = || up.run(command).out.split_whitespace().collect::<Vec<_>>().join(" ");
         eventually(text, || words().contains(text));
     };
     let status = "get consumergroups -o json";
-    wait_for_output(status, "group.share.max.record.lock.duration.ms = 60000");
+    wait_for_output(status, "group.share.max.record.lock.duration.ms = 43200000");
 
     up.ok("topic create jobs -p 1");
     up.ok_with("produce jobs", "a\nb\nc\n");

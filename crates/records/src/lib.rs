@@ -44,6 +44,16 @@ pub enum ProblemKind {
 }
 
 impl Error {
+    /// Whether the brokers were unavailable, so that another attempt may succeed.
+    pub fn is_retriable(&self) -> bool {
+        match self {
+            Self::Client(error) | Self::Registry(RegistryError::Client(error)) => {
+                error.is_retriable()
+            }
+            Self::Registry(RegistryError::Refused(_)) | Self::Found(_) => false,
+        }
+    }
+
     /// The cause may be another crate's error, whose hint is a part of its text.
     fn new(kind: ProblemKind, cause: impl Display) -> Self {
         Problem::parse_as(kind, cause).into()

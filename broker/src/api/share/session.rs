@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::group::ClusterView;
 use engine::share::{
-    Acknowledgements, PartitionKey, SessionEnd, SessionKey, ShareError, check_enabled, check_id,
+    Acknowledgements, Ending, PartitionKey, SessionKey, ShareError, check_enabled, check_id,
 };
 use wire::acl::{Operation, ResourceType};
 use wire::{ErrorCode, Str};
@@ -41,17 +42,17 @@ impl SessionOwner {
 impl Drop for SessionOwner {
     fn drop(&mut self) {
         for session in self.apis.share_sessions().disconnect(self.connection) {
-            release(&self.shards, &session, SessionEnd::Lost);
+            release(&self.shards, &session, Ending::Crashed);
         }
     }
 }
 
 /// Releases the locks of a session that its member has closed.
-pub(super) fn close(ctx: &RequestContext, session: &SessionKey, end: SessionEnd) {
+pub(super) fn close(ctx: &RequestContext, session: &SessionKey, end: Ending) {
     release(&ctx.shard().router, session, end);
 }
 
-fn release(shards: &Router<Shard>, session: &SessionKey, end: SessionEnd) {
+fn release(shards: &Router<Shard>, session: &SessionKey, end: Ending) {
     for index in 0..shards.len() {
         let session = session.clone();
         shards.shard(index).send(Box::new(move |shard| {
@@ -84,6 +85,10 @@ pub(super) fn lock_timeout_ms(ctx: &RequestContext, session: &SessionKey) -> i32
     ctx.state().group_settings(&session.group).share_record_lock_duration_ms
 }
 
+pub(super) fn lock_duration(ctx: &RequestContext, session: &SessionKey) -> Duration {
+    Duration::from_millis(lock_timeout_ms(ctx, session).unsigned_abs().into())
+}
+
 /// Checks that the partition exists and that the client may read it. Runs before every use of a
 /// partition, so ACL changes apply to open sessions.
 pub(super) fn resolve(
@@ -114,6 +119,10 @@ pub(super) async fn acknowledge(
         let duplicate =
             |it: &mut _| *it = Err(ShareError::invalid("duplicate partition in the request"));
         distinct.entry(key).and_modify(duplicate).or_insert(acks);
+    }
+    let (lock, now) = (lock_duration(ctx, session), ctx.now().tick);
+    for acks in distinct.values().flatten() {
+        ctx.context.apis.share_sessions().acknowledged(session, acks, lock, now);
     }
     let mut applied = ByPartition::new();
     for (key, acks) in distinct {

@@ -1,6 +1,6 @@
 //! Handles ShareAcknowledge (API key 79): accepts, releases, rejects or renews acquired records.
 
-use engine::share::{Acknowledgements, CLOSE_EPOCH, SessionEnd, ShareError};
+use engine::share::{Acknowledgements, CLOSE_EPOCH, Ending, ShareError};
 use wire::share_acknowledge::response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
@@ -44,11 +44,7 @@ async fn acknowledge(
     let applied = session::acknowledge(ctx, &key, acks).await;
     if request.share_session_epoch == CLOSE_EPOCH {
         let is_untried = request.unknown.has(Tag::Untried);
-        session::close(
-            ctx,
-            &key,
-            if is_untried { SessionEnd::Untried } else { SessionEnd::Closed },
-        );
+        session::close(ctx, &key, if is_untried { Ending::GivenBack } else { Ending::Closed });
     }
     let results = session::wait_until_stored(ctx, applied).await;
 

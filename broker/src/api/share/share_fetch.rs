@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::security::QuotaKind;
 use engine::share::{
-    Acknowledgements, AcquireLimits, Acquired, CLOSE_EPOCH, OPEN_EPOCH, PartitionKey, SessionEnd,
+    Acknowledgements, AcquireLimits, Acquired, CLOSE_EPOCH, Ending, OPEN_EPOCH, PartitionKey,
     SessionKey, ShareError,
 };
 use tokio::sync::oneshot;
@@ -90,7 +90,7 @@ impl Fetch<'_> {
         });
         let applied = session::acknowledge(ctx, &key, acks).await;
         if request.share_session_epoch == CLOSE_EPOCH {
-            session::close(ctx, &key, SessionEnd::Closed);
+            session::close(ctx, &key, Ending::Closed);
         }
         let acquired = match request.is_renew_ack || partitions.is_empty() {
             true => ByPartition::new(),
@@ -126,6 +126,7 @@ impl Fetch<'_> {
                 key,
                 connection,
                 ctx.state().settings.groups.share_max_sessions as usize,
+                ctx.now().tick,
             )?;
         } else {
             return Err(ShareError::invalid(
@@ -170,13 +171,14 @@ impl Fetch<'_> {
         let (ctx, request) = (self.ctx, self.request);
         let max_bytes =
             request.max_bytes.clamp(0, ctx.state().settings.broker.fetch_max_bytes) as usize;
-        let is_open = || ctx.context.apis.share_sessions().is_open(key);
+        let sessions = || ctx.context.apis.share_sessions();
         loop {
             // Acquire nothing if the consumer is gone, because that would still use up a delivery
             // attempt.
-            if ctx.context.next_request.is_closed() || !is_open() {
+            let size = sessions().fetch_size(key).copied();
+            let Some(size) = size.filter(|_| !ctx.context.next_request.is_closed()) else {
                 return ByPartition::new();
-            }
+            };
             let is_final_read = ctx.now().tick >= self.deadline() || request.max_records <= 0;
             let (mut reservation, wait) =
                 (ctx.context.apis.fetch_memory.reserve(max_bytes), FetchWait::new(1));
@@ -185,6 +187,7 @@ impl Fetch<'_> {
                 records: request.max_records.into(),
                 bytes: reservation.bytes(),
                 is_strict: request.share_acquire_mode == RECORD_LIMIT,
+                size,
                 acquired: 0,
             };
             let min_bytes = if is_final_read {
@@ -192,7 +195,7 @@ impl Fetch<'_> {
             } else {
                 request.min_bytes.max(0) as usize / partitions.len()
             };
-            let read = ShareRead {
+            let mut read = ShareRead {
                 group: Arc::clone(&key.group),
                 demand,
                 min_bytes,
@@ -200,11 +203,19 @@ impl Fetch<'_> {
                 memory: ctx.context.apis.fetch_memory.clone(),
                 cached: cached.clone(),
             };
-            let acquired = acquire(ctx, read, &partitions).await;
-            if !acquired.is_empty() && !is_open() {
+            let acquired = acquire(ctx, &mut read, &partitions).await;
+            if read.demand.acquired > 0 {
+                read.demand.size.fetched(ctx.now().tick);
+                // A worker is silent while it runs a job, and its locks would end with its connection.
+                ctx.context.next_request.allow_silence(session::lock_duration(ctx, key));
+            }
+            if let Some(size) = sessions().fetch_size(key) {
+                *size = read.demand.size;
+            }
+            if !acquired.is_empty() && !sessions().is_open(key) {
                 // The session closed during the read, possibly before these records were locked, so
                 // release its locks again.
-                session::close(ctx, key, SessionEnd::Closed);
+                session::close(ctx, key, Ending::Closed);
                 return ByPartition::new();
             }
             if is_final_read || !acquired.is_empty() {
@@ -268,7 +279,7 @@ impl Fetch<'_> {
 /// the partitions with records or errors.
 async fn acquire(
     ctx: &RequestContext,
-    mut read: ShareRead,
+    read: &mut ShareRead,
     partitions: &[(PartitionKey, bool)],
 ) -> ByPartition<Acquired> {
     let (local_shard, mut acquired, mut remaining) = (ctx.shard(), ByPartition::new(), Vec::new());
@@ -283,7 +294,7 @@ async fn acquire(
             .extract_if(.., |(id, _)| id.shard(local_shard.router.len()) == owner)
             .collect();
         if owner == local_shard.replicas.index {
-            acquired.extend(acquire_on(local_shard, &mut read, owned).await);
+            acquired.extend(acquire_on(local_shard, read, owned).await);
             continue;
         }
         let ((mut sender, receiver), mut moved) = (oneshot::channel(), read.clone());

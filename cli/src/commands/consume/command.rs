@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
+use std::pin::pin;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
 
 use client::ConsumedRecord;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Pid, Signal, kill_process_group};
 use world::tasks::{Pool, blocking};
 
 use super::format::{base64, json_headers};
@@ -15,6 +18,9 @@ use crate::session;
 
 /// The most bytes of keys and headers in the environment. Linux refuses a variable of 128 KiB.
 const ENVIRONMENT_BYTES_MAX: usize = 96 << 10;
+
+/// How long a command that has exceeded its time limit gets between SIGTERM and SIGKILL.
+const KILL_DELAY: Duration = Duration::from_secs(5);
 
 /// Checks the syntax and the program before the first fetch.
 pub(super) fn check_command(command: &str) -> Result<(), Failure> {
@@ -88,7 +94,8 @@ fn content_variables(record: &ConsumedRecord) -> BTreeMap<String, String> {
 /// It prints a line when it is ready. A job that uses the terminal would be suspended for good, so it
 /// then prints another, and kills the group.
 fn spawn_watchdog() -> io::Result<Child> {
-    const SCRIPT: &str = "trap 'echo; kill -s KILL 0' TTIN TTOU; echo; read -r _; kill -s TERM 0";
+    const SCRIPT: &str =
+        "trap 'echo; kill -s KILL 0' TTIN TTOU; trap '' TERM; echo; read -r _; kill -s TERM 0";
     let mut shell = Command::new("/bin/sh");
     let mut watchdog = shell
         .args(["-c", SCRIPT])
@@ -108,31 +115,44 @@ pub(super) fn is_output_closed() -> bool {
         && outputs.iter().any(|it| it.revents().intersects(PollFlags::ERR | PollFlags::HUP))
 }
 
-/// Runs the command for a record. Dropping the future terminates it.
+/// Runs the command for a record. Returns `None` if it was ended at the time limit. Dropping the future terminates it.
 pub(super) async fn run(
     world: &world::World,
     command: &str,
+    time_limit: Option<Duration>,
     record: ConsumedRecord,
     count: i16,
-) -> io::Result<ExitStatus> {
+) -> io::Result<Option<ExitStatus>> {
     let mut watchdog = spawn_watchdog()?;
     let _lifeline = watchdog.stdin.take();
+    let group = Pid::from_child(&watchdog);
     let mut child = shell(command, &record, count).process_group(watchdog.id() as i32).spawn()?;
     let wait = move || {
         if let (Some(mut input), Some(value)) = (child.stdin.take(), &record.value) {
             // A command need not read its input.
             let _ = input.write_all(value);
         }
-        let status = child.wait();
-        watchdog.kill()?;
-        if !watchdog.wait_with_output()?.stdout.is_empty() {
-            return Err(io::Error::other(
-                "it tried to use the terminal, as a password prompt does",
-            ));
-        }
-        status
+        child.wait()
     };
-    blocking(&*world.tasks, Pool::Read, wait).await
+    let mut job = pin!(blocking(&*world.tasks, Pool::Read, wait));
+    let status = match time_limit {
+        Some(limit) => world.clock.timeout(limit, &mut job).await,
+        None => Some((&mut job).await),
+    };
+    if status.is_none() {
+        // The watchdog outlives SIGTERM and has not been awaited, so the group's id is still this job's.
+        kill_process_group(group, Signal::TERM)?;
+        let has_ended = world.clock.timeout(KILL_DELAY, &mut job).await.is_some();
+        kill_process_group(group, Signal::KILL)?;
+        if !has_ended {
+            job.await?;
+        }
+    }
+    let end_watchdog = move || watchdog.kill().and_then(|()| watchdog.wait_with_output());
+    if !blocking(&*world.tasks, Pool::Read, end_watchdog).await?.stdout.is_empty() {
+        return Err(io::Error::other("it tried to use the terminal, as a password prompt does"));
+    }
+    status.transpose()
 }
 
 fn shell(command: &str, record: &ConsumedRecord, count: i16) -> Command {

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::share::{Ack, Delivery, ShareConsumer, ShareOptions};
@@ -15,6 +16,7 @@ use world::tasks::{Pool, blocking};
 use super::command::{self, check_command};
 use super::{ConsumeArgs, Printer};
 use crate::failure::Failure;
+use crate::options::duration;
 use crate::{output, session};
 
 /// `EX_DATAERR` of sysexits.h.
@@ -33,6 +35,8 @@ const MAX_WAIT: Duration = Duration::from_millis(240);
 const PRINT_BATCH: u64 = 500;
 /// The longest time between heartbeats and lock renewals while a command runs.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// The time between attempts to reach the brokers.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct WorkerArgs {
@@ -45,6 +49,9 @@ pub(super) struct WorkerArgs {
     /// status 0 accepts the record, 65 rejects it, and others release it for another attempt
     #[arg(long, value_name = "COMMAND", requires = "queue", conflicts_with_all = ["format", "output"])]
     pub(super) exec: Option<String>,
+    /// With --exec, end a command that runs for longer, and release its record
+    #[arg(long, value_name = "TIME", requires = "exec", value_parser = duration)]
+    job_timeout: Option<Duration>,
 }
 
 pub(super) async fn run(
@@ -57,6 +64,11 @@ pub(super) async fn run(
     // The shell would succeed, and every record would be accepted unprocessed.
     if args.worker.exec.as_ref().is_some_and(|it| it.trim().is_empty()) {
         return Err(Failure::usage("--exec must not be empty"));
+    }
+    if args.worker.job_timeout == Some(Duration::ZERO) {
+        return Err(
+            Failure::usage("--job-timeout must be longer than 0").hint("omit it for no limit")
+        );
     }
     if let Some(command) = args.worker.exec.clone() {
         blocking(&*cluster.world().tasks, Pool::Read, move || check_command(&command)).await?;
@@ -126,15 +138,12 @@ impl Worker<'_> {
     }
 
     async fn work(&mut self, printer: &mut Printer) -> Result<(), Failure> {
-        let (cluster, command) = (self.admin.cluster().clone(), self.args.worker.exec.as_deref());
+        let command = self.args.worker.exec.as_deref();
         let mut remaining = self.args.count.unwrap_or(u64::MAX);
         while remaining > 0 && !self.is_stopping.get() {
             self.member.options.max_records =
                 remaining.min(if command.is_some() { 1 } else { PRINT_BATCH }) as i32;
-            let deliveries = cluster.retry(async || self.member.poll().await).await?.deliveries;
-            if deliveries.is_empty() && self.args.exit_at_end && self.is_drained().await? {
-                break;
-            }
+            let Some(deliveries) = self.next_deliveries().await? else { break };
             for delivery in &deliveries {
                 let records = self.member.records(delivery);
                 self.has_damaged_batch = records.is_err();
@@ -142,7 +151,7 @@ impl Worker<'_> {
                     let offset = record.offset;
                     let ack = match command {
                         Some(command) => {
-                            let record = printer.decoder.decode(&record).await?.into_owned();
+                            let record = self.decode(printer, &record).await?;
                             self.execute(command, delivery, record, count).await?
                         }
                         None => {
@@ -162,6 +171,54 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Polls until the brokers respond, however long that takes. Returns `None` if the worker is to stop.
+    async fn next_deliveries(&mut self) -> Result<Option<Vec<Delivery>>, Failure> {
+        let clock = Arc::clone(&self.admin.cluster().world().clock);
+        let warn_at = clock.tick() + self.admin.cluster().options().retry_for;
+        let mut has_warned = false;
+        while !self.is_stopping.get() {
+            match self.poll().await {
+                Ok(deliveries) => {
+                    if has_warned {
+                        output::note("the brokers respond again");
+                    }
+                    return Ok(deliveries);
+                }
+                Err(error) if !error.is_retriable() => return Err(error.into()),
+                Err(error) if !has_warned && clock.tick() >= warn_at => {
+                    has_warned = true;
+                    output::warning(format_args!("{error}; still trying"));
+                }
+                Err(_) => {}
+            }
+            clock.sleep(RETRY_INTERVAL).await;
+        }
+        Ok(None)
+    }
+
+    /// Returns `None` at the end of the queue, if the worker is to stop there.
+    async fn poll(&mut self) -> Result<Option<Vec<Delivery>>, Error> {
+        let deliveries = self.member.poll().await?.deliveries;
+        let is_over = deliveries.is_empty() && self.args.exit_at_end && self.is_drained().await?;
+        Ok((!is_over).then_some(deliveries))
+    }
+
+    async fn decode(
+        &self,
+        printer: &mut Printer,
+        record: &ConsumedRecord,
+    ) -> Result<ConsumedRecord, Failure> {
+        loop {
+            match printer.decoder.decode(record).await {
+                Err(error) if error.is_retriable() && !self.is_stopping.get() => {
+                    output::warning(format_args!("cannot load the schema: {error}; still trying"));
+                    self.admin.cluster().world().clock.sleep(RETRY_INTERVAL).await;
+                }
+                result => return Ok(result?.into_owned()),
+            }
+        }
+    }
+
     async fn is_drained(&self) -> Result<bool, Error> {
         let offsets = self.admin.share_offsets(&self.member.options.group).await?;
         Ok(self.partitions.iter().all(|it| offsets.get(it).is_some_and(|it| it.lag == Some(0))))
@@ -177,7 +234,8 @@ impl Worker<'_> {
     ) -> Result<Ack, Failure> {
         let (world, offset) = (self.admin.cluster().world().clone(), record.offset);
         let name = format!("{} offset {offset}", delivery.partition);
-        let mut job = pin!(command::run(&world, command, record, count));
+        let mut job =
+            pin!(command::run(&world, command, self.args.worker.job_timeout, record, count));
         let mut is_locked = true;
         let status = loop {
             if let Some(status) =
@@ -199,6 +257,10 @@ impl Worker<'_> {
         let fault = |cause: String| Failure::new(format!("{name}: {cause}"));
         let status =
             status.map_err(|error| fault(format!("the --exec command cannot be run: {error}")))?;
+        let Some(status) = status else {
+            output::warning(format_args!("{name}: released in attempt {count} (--job-timeout)"));
+            return Ok(Ack::Release);
+        };
         let signal = status.signal().or(status.code().map(|code| code - SIGNAL_STATUS_BASE));
         if signal.is_some_and(|it| STOP_SIGNALS.contains(&it)) {
             world.clock.sleep(SIGNAL_DELAY).await;

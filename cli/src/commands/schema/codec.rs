@@ -69,7 +69,7 @@ impl Decoder {
     pub(crate) async fn decode<'a>(
         &mut self,
         record: &'a ConsumedRecord,
-    ) -> Result<Cow<'a, ConsumedRecord>, Failure> {
+    ) -> Result<Cow<'a, ConsumedRecord>, records::Error> {
         let (mut decoded, ConsumedRecord { topic, partition, offset, .. }) =
             (Cow::Borrowed(record), record);
         for part in Part::ALL.into_iter().filter(|it| self.parts[*it as usize]) {

@@ -1,8 +1,9 @@
 //! Parses the acknowledgements of a request.
 
 use std::ops::Range;
+use std::time::Duration;
 
-use super::ShareError;
+use super::{FetchSize, ShareError};
 use crate::Offset;
 
 /// A member's acknowledgement type for an offset.
@@ -68,6 +69,15 @@ impl Acknowledgements {
             }
         }
         Ok(Self(ranges))
+    }
+
+    /// Tells the member's fetch size what it has done.
+    pub(super) fn report(&self, size: &mut FetchSize, lock: Duration, now: Duration) {
+        let finished = self.0.iter().filter(|(_, it)| !matches!(it, AckType::Gap | AckType::Renew));
+        size.finished(finished.map(|(it, _)| it.end - it.start).sum(), lock, now);
+        if self.0.iter().any(|(_, it)| *it == AckType::Renew) {
+            size.renewed(now);
+        }
     }
 
     /// Whether nothing is acknowledged.

@@ -11,8 +11,8 @@ use wire::record::scan::scan;
 use wire::record::{Batch, Batches};
 use wire::share_fetch::response::AcquiredRecords;
 
-use super::SharePartition;
 use super::partition::State;
+use super::{FetchSize, SharePartition};
 use crate::log::compact::AbortedTransactions;
 use crate::{Now, Offset};
 
@@ -46,14 +46,21 @@ pub struct AcquireLimits {
     /// Whether `records` is an exact limit (KIP-1206). Otherwise it may be exceeded to finish a
     /// batch.
     pub is_strict: bool,
+    /// The member's fetch size, which is never exceeded.
+    pub size: FetchSize,
     /// How many records the fetch has acquired.
     pub acquired: i64,
 }
 
 impl AcquireLimits {
+    /// How many more records the response is to have.
+    pub fn wanted(&self) -> i64 {
+        self.records.min(self.size.records() - self.acquired)
+    }
+
     /// Whether the response is full.
     pub fn is_met(&self) -> bool {
-        self.records <= 0 || (self.acquired > 0 && self.bytes == 0)
+        self.wanted() <= 0 || (self.acquired > 0 && self.bytes == 0)
     }
 }
 
@@ -155,6 +162,7 @@ impl SharePartition {
         if self.policy.is_paused {
             return None;
         }
+        limits.size.follow_crash(self.crashed_at, now.tick);
         let mut plan = Plan {
             actions: Vec::new(),
             next: slice.from,
@@ -167,9 +175,8 @@ impl SharePartition {
             // The byte range of the consecutive batches that will be added to the response.
             let mut sent = 0..0;
             for batch in Batches::new(chunk).flatten() {
-                let (header, remaining_records) = (batch.header(), limits.records);
-                let fits =
-                    remaining_records > 0 && (limits.acquired == 0 || header.size <= limits.bytes);
+                let (header, acquired) = (batch.header(), limits.acquired);
+                let fits = limits.wanted() > 0 && (acquired == 0 || header.size <= limits.bytes);
                 // A marker that is left behind would count as a job.
                 continues &= fits || header.is_control();
                 if !continues {
@@ -189,7 +196,7 @@ impl SharePartition {
                 if continues {
                     plan.skip_to(header.next_offset(), gaps);
                 }
-                if limits.records < remaining_records {
+                if limits.acquired > acquired {
                     limits.bytes = limits.bytes.saturating_sub(header.size);
                 } else {
                     out.add_batches(chunk, sent.clone());
@@ -213,13 +220,10 @@ impl SharePartition {
                 run.state = State::Complete;
             }
             Action::Lock => {
-                run.deliveries = run.deliveries.saturating_add(1);
-                run.state = State::Acquired {
-                    member: Arc::clone(&limits.member),
-                    until: lock_deadline,
-                    fetched: limits.acquired,
-                };
-                out.push(&run.offsets, run.deliveries);
+                run.history.deliveries = run.history.deliveries.saturating_add(1);
+                run.state =
+                    State::Acquired { member: Arc::clone(&limits.member), until: lock_deadline };
+                out.push(&run.offsets, run.history.deliveries);
             }
         });
         (continues && !limits.is_met()).then_some(plan.next)
@@ -245,26 +249,23 @@ impl SharePartition {
                     plan.delayed_for = Some(delay);
                     return false;
                 }
-                // A record on its final delivery attempt is delivered alone. If it crashes the
-                // consumer, no other record then loses an attempt.
-                let is_last = i32::from(run.deliveries) + 1 >= self.policy.delivery_limit;
-                let mut count = match (is_last, limits.is_strict) {
+                let is_alone = run.history.is_delivered_alone(&self.policy);
+                let mut count = match (is_alone, limits.is_strict) {
                     (true, _) => i64::from(limits.acquired == 0),
                     (false, true) => limits.records.min(part.end - part.start),
                     (false, false) => part.end - part.start,
                 };
-                let room = (self.fetch_limit.records - limits.acquired).max(0);
-                count = count.min(room);
+                count = count.min(limits.size.records() - limits.acquired);
                 if run.is_open_ended() {
                     count = count.min(max_in_flight - plan.in_flight).max(0);
                     plan.in_flight += count;
                 }
                 if count > 0 {
                     plan.actions.push((part.start..part.start + count, Action::Lock));
-                    limits.records = if is_last { 0 } else { limits.records.min(room) - count };
+                    limits.records = if is_alone { 0 } else { limits.records - count };
                     limits.acquired += count;
                 }
-                if is_last || part.start + count < part.end {
+                if is_alone || part.start + count < part.end {
                     return false;
                 }
             }

@@ -10,7 +10,7 @@
 //! Complete corresponds to Kafka's Acknowledged and Archived states. Complete offsets take no
 //! memory and do not count as in flight, so one slow record does not block the rest.
 //!
-//! The state is a list of runs. A run is a range of consecutive offsets in the same state.
+//! `delivery` has the table of these transitions. The state is a list of runs. A run is a range of consecutive offsets in the same state.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,26 +20,14 @@ use wire::ErrorCode;
 use wire::queue::JobTotals;
 
 use super::delay::Arrivals;
-use super::fetch_limit::{FetchLimit, FinishedFetch};
+use super::delivery::{Fate, History};
+use super::policy::end_of_wait;
 use super::{
-    AckType, Acknowledgements, Cause, Outcomes, PendingRange, Policy, ShareError, Snapshot,
+    AckType, Acknowledgements, Cause, Ending, Outcomes, PendingRange, Policy, ShareError, Snapshot,
 };
 use crate::Offset;
 
 const ALL_OFFSETS: Range<Offset> = 0..Offset::MAX;
-/// Longer than the restart delay of a crashing pod.
-const UNTRIED_WAIT_MAX: Duration = Duration::from_secs(15 * 60);
-
-/// How a member's session ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionEnd {
-    /// Its connection was lost.
-    Lost,
-    /// The member closed it.
-    Closed,
-    /// The member closed it because of a fault of its own, without trying its records.
-    Untried,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
@@ -47,8 +35,6 @@ pub(super) enum State {
     Acquired {
         member: Arc<str>,
         until: Duration,
-        /// How many records the fetch had acquired, including these.
-        fetched: i64,
     },
     /// In the backoff after an attempt.
     Waiting {
@@ -63,13 +49,8 @@ pub(super) enum State {
 #[derive(Clone, Debug)]
 pub(super) struct Run {
     pub(super) offsets: Range<Offset>,
-    pub(super) deliveries: i16,
+    pub(super) history: History,
     pub(super) state: State,
-    /// Until this time, closing a session does not count as the final delivery attempt. See
-    /// [`Self::close`].
-    pub(super) close_grace_until: Option<Duration>,
-    /// How often these records were given back untried since their last attempt.
-    untried: u8,
 }
 
 impl Run {
@@ -97,68 +78,39 @@ impl Run {
         }
     }
 
-    fn back_off(&mut self, policy: &Policy, now: Duration) {
-        let until = policy.retry_at(self.deliveries, now);
-        self.state = until.map_or(State::Available, |until| State::Waiting { until });
+    fn backoff(&self, policy: &Policy) -> Duration {
+        policy.backoff_after(self.history.deliveries.into())
     }
 
-    /// Takes back an attempt. If that recurs, the member's first record may be what stops it, so that one
-    /// waits ever longer, until a restarted worker reaches the others.
-    fn give_back(&mut self, is_first: bool, policy: &Policy, now: Duration) {
-        self.deliveries -= 1;
-        self.back_off(policy, now);
-        if !is_first {
-            return;
-        }
-        if let Some(exponent) = self.untried.checked_sub(1) {
-            let wait =
-                Duration::from_secs(4u64.saturating_pow(exponent.into())).min(UNTRIED_WAIT_MAX);
-            self.state = State::Waiting { until: self.deadline().unwrap_or(now).max(now + wait) };
-        }
-        self.untried = self.untried.saturating_add(1);
+    fn wait(&mut self, wait: Duration, now: Duration) {
+        let until = end_of_wait(wait, now);
+        self.state = until.map_or(State::Available, |until| State::Waiting { until });
     }
 
     fn continues_with(&self, next: &Self) -> bool {
         self.offsets.end == next.offsets.start
-            && self.deliveries == next.deliveries
+            && self.history == next.history
             && self.state == next.state
-            && self.close_grace_until == next.close_grace_until
-            && self.untried == next.untried
     }
 
-    fn release(&mut self, policy: &Policy, outcomes: &mut Outcomes, now: Duration) {
-        self.untried = 0;
-        if i32::from(self.deliveries) < policy.delivery_limit {
-            self.back_off(policy, now);
-        } else {
-            self.archive(Cause::DeliveryLimit, policy, outcomes);
-        }
-    }
-
-    /// Releases the records of a member that closed its session. They do not wait, or every
-    /// deployment would delay some.
-    ///
-    /// A closing client drops what its last fetch returned, so members that stop together would use
-    /// up all attempts of a record that none of them processed. The last attempt is therefore not
-    /// counted, but only for one lock duration: a record that makes its workers exit must still
-    /// fail.
-    fn close(&mut self, policy: &Policy, outcomes: &mut Outcomes, now: Duration) {
-        if i32::from(self.deliveries) < policy.delivery_limit {
-            self.state = State::Available;
-        } else if now < *self.close_grace_until.get_or_insert(now + policy.lock_duration) {
-            self.deliveries -= 1;
-            self.state = State::Available;
-        } else {
-            self.archive(Cause::DeliveryLimit, policy, outcomes);
-        }
-    }
-
-    fn archive(&mut self, cause: Cause, policy: &Policy, outcomes: &mut Outcomes) {
-        if policy.has_dead_letter_topic {
-            self.state = State::Archiving(cause);
-        } else {
-            self.state = State::Complete;
-            outcomes.discarded += self.len();
+    fn end_attempt(
+        &mut self,
+        ending: Ending,
+        policy: &Policy,
+        outcomes: &mut Outcomes,
+        now: Duration,
+    ) {
+        debug_assert!(matches!(self.state, State::Acquired { .. }));
+        match self.history.end_attempt(ending, policy) {
+            Fate::Done => self.state = State::Complete,
+            Fate::Retry(wait) => self.wait(wait, now),
+            Fate::Failed(cause) if policy.has_dead_letter_topic => {
+                self.state = State::Archiving(cause);
+            }
+            Fate::Failed(_) => {
+                self.state = State::Complete;
+                outcomes.discarded += self.len();
+            }
         }
     }
 }
@@ -173,7 +125,8 @@ pub struct SharePartition {
     pub(super) arrivals: Arrivals,
     /// Set while the first undelivered record is known to be younger than the delay.
     pub(super) delayed_until: Option<Duration>,
-    pub(super) fetch_limit: FetchLimit,
+    /// When a worker last crashed with records of this partition.
+    pub(super) crashed_at: Duration,
 }
 
 impl SharePartition {
@@ -183,13 +136,11 @@ impl SharePartition {
         let runs = snapshot.ranges.iter().map(|it| {
             let mut run = Run {
                 offsets: it.offsets.clone(),
-                deliveries: it.deliveries,
+                history: History { deliveries: it.deliveries, ..History::default() },
                 state: it.archiving.map_or(State::Available, State::Archiving),
-                close_grace_until: None,
-                untried: 0,
             };
             if it.deliveries > 0 && it.archiving.is_none() {
-                run.back_off(&policy, now);
+                run.wait(run.backoff(&policy), now);
             }
             run
         });
@@ -200,7 +151,7 @@ impl SharePartition {
             totals: snapshot.totals,
             arrivals: Arrivals::default(),
             delayed_until: None,
-            fetch_limit: FetchLimit::NONE,
+            crashed_at: Duration::ZERO,
         }
     }
 
@@ -216,9 +167,9 @@ impl SharePartition {
         self.arrivals.limit_to(now);
         self.update(&[(ALL_OFFSETS, ())], |run, (), _| {
             if let State::Waiting { until } = run.state
-                && policy.retry_at(run.deliveries, now) < Some(until)
+                && end_of_wait(run.backoff(&policy), now) < Some(until)
             {
-                run.back_off(&policy, now);
+                run.wait(run.backoff(&policy), now);
             }
         });
     }
@@ -228,12 +179,11 @@ impl SharePartition {
     pub fn snapshot(&self) -> Snapshot {
         let mut ranges: Vec<PendingRange> = Vec::new();
         for run in &self.runs {
+            let count = run.history.deliveries;
             let (deliveries, archiving) = match run.state {
-                State::Acquired { .. } => (run.deliveries - 1, None),
-                State::Archiving(cause) => (run.deliveries, Some(cause)),
-                State::Available | State::Waiting { .. } | State::Complete => {
-                    (run.deliveries, None)
-                }
+                State::Acquired { .. } => (count - 1, None),
+                State::Archiving(cause) => (count, Some(cause)),
+                State::Available | State::Waiting { .. } | State::Complete => (count, None),
             };
             match ranges.last_mut() {
                 Some(last)
@@ -278,7 +228,6 @@ impl SharePartition {
                 ));
             }
         }
-        let mut finished = FinishedFetch { records: 0, elapsed: Duration::ZERO };
         self.update(&acks.0, |run, kind, outcomes| match kind {
             _ if !run.is_locked_by(member) => {}
             // Only offsets with a record are locked, so the member has dropped one.
@@ -287,24 +236,16 @@ impl SharePartition {
                 run.state = State::Complete;
             }
             AckType::Accept => {
-                if let State::Acquired { until, fetched, .. } = run.state
-                    && fetched > finished.records
-                {
-                    finished = FinishedFetch {
-                        records: fetched,
-                        elapsed: (now + policy.lock_duration).saturating_sub(until),
-                    };
-                }
                 outcomes.accepted += run.len();
-                run.state = State::Complete;
+                run.end_attempt(Ending::Accepted, &policy, outcomes, now);
             }
             AckType::Release => {
                 outcomes.released += run.len();
-                run.release(&policy, outcomes, now);
+                run.end_attempt(Ending::Released, &policy, outcomes, now);
             }
             AckType::Reject => {
                 outcomes.rejected += run.len();
-                run.archive(Cause::Rejected, &policy, outcomes);
+                run.end_attempt(Ending::Rejected, &policy, outcomes, now);
             }
             AckType::Renew => {
                 if let State::Acquired { until, .. } = &mut run.state {
@@ -312,33 +253,24 @@ impl SharePartition {
                 }
             }
         });
-        if 2 * finished.records > self.fetch_limit.records
-            && !self.runs.iter().any(|it| it.is_locked_by(member))
-        {
-            self.fetch_limit.grow(&finished, policy.lock_duration, now);
-        }
         Ok(())
     }
 
-    /// Releases the locks of a member whose session has ended.
-    pub fn end_session(&mut self, member: &str, end: SessionEnd, now: Duration) {
+    /// Ends the attempts of a member whose session has ended.
+    pub fn end_session(&mut self, member: &str, ending: Ending, now: Duration) {
         let policy = self.policy;
-        let first = self.runs.iter().find(|run| run.is_locked_by(member));
-        let second = first.map_or(0, |run| run.offsets.start + 1);
-        self.update(
-            &[(0..second, true), (second..Offset::MAX, false)],
-            |run, is_first, outcomes| {
-                if !run.is_locked_by(member) {
-                    return;
-                }
+        let mut has_crashed = false;
+        self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
+            if run.is_locked_by(member) {
+                let counted = run.history.deliveries;
                 outcomes.released += run.len();
-                match end {
-                    SessionEnd::Lost => run.release(&policy, outcomes, now),
-                    SessionEnd::Closed => run.close(&policy, outcomes, now),
-                    SessionEnd::Untried => run.give_back(is_first, &policy, now),
-                }
-            },
-        );
+                run.end_attempt(ending, &policy, outcomes, now);
+                has_crashed |= run.history.deliveries == counted;
+            }
+        });
+        if has_crashed {
+            self.crashed_at = now;
+        }
     }
 
     /// When the next lock, backoff or delay ends.
@@ -357,39 +289,27 @@ impl SharePartition {
             self.runs.last().is_some_and(|it| it.offsets.start < self.arrivals.end());
         (!self.policy.backoff.is_zero() && self.in_flight() > 0)
             || (!self.policy.delay.is_zero() && has_undelivered)
-            || self.runs.iter().any(|it| it.untried > 0)
+            || self.runs.iter().any(|it| it.history.closes > 0)
     }
 
     /// Ends the locks, backoffs and delay that are due.
     pub fn expire(&mut self, now: Duration) {
         let policy = self.policy;
-        self.shrink_fetches(now);
+        let mut has_crashed = false;
         self.delayed_until = self.delayed_until.filter(|until| *until > now);
         self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| match run.state {
             State::Acquired { until, .. } if until <= now => {
                 outcomes.timed_out += run.len();
-                run.release(&policy, outcomes, now);
+                has_crashed = true;
+                run.end_attempt(Ending::Crashed, &policy, outcomes, now);
             }
             State::Waiting { until } if until <= now => run.state = State::Available,
             _ => {}
         });
-        debug_assert!(self.fetch_limit.records > 0 && self.deadline().is_none_or(|at| at > now));
-    }
-
-    /// Lowers the fetch limit if a lock is due. Each log read of a fetch has its own deadline, so all
-    /// locks of that member count.
-    fn shrink_fetches(&mut self, now: Duration) {
-        let locks = self.runs.iter().filter_map(|run| match &run.state {
-            State::Acquired { member, until, fetched } => {
-                Some((member, *until, *fetched, run.deliveries > 1))
-            }
-            _ => None,
-        });
-        let Some((late, .., is_retry)) = locks.clone().find(|(_, until, ..)| *until <= now) else {
-            return;
-        };
-        let sizes = locks.filter(|(member, ..)| *member == late).map(|(_, _, fetched, _)| fetched);
-        self.fetch_limit.shrink(sizes.fold(0, i64::max), is_retry, now);
+        if has_crashed {
+            self.crashed_at = now;
+        }
+        debug_assert!(self.deadline().is_none_or(|at| at > now));
     }
 
     /// Notes the high watermark, for the delivery delay.
@@ -418,7 +338,7 @@ impl SharePartition {
             let State::Archiving(cause) = run.state else { return None };
             Some(PendingRange {
                 offsets: run.offsets.clone(),
-                deliveries: run.deliveries,
+                deliveries: run.history.deliveries,
                 archiving: Some(cause),
             })
         })

@@ -60,13 +60,12 @@ impl Policy {
     pub fn total_wait(&self) -> Duration {
         self.delay + (1..self.delivery_limit).map(|it| self.backoff_after(it)).sum::<Duration>()
     }
+}
 
-    /// The end of a backoff that starts at `now`, if there is one. It is rounded, so that records
-    /// that fail one after the other form one run.
-    pub(super) fn retry_at(&self, deliveries: i16, now: Duration) -> Option<Duration> {
-        let wait = self.backoff_after(deliveries.into());
-        (!wait.is_zero()).then(|| round_up(now + wait, ROUNDING_MAX.min(wait / 8)))
-    }
+/// The end of a wait that starts at `now`, if there is one. It is rounded, so that records that
+/// fail one after the other form one run.
+pub(super) fn end_of_wait(wait: Duration, now: Duration) -> Option<Duration> {
+    (!wait.is_zero()).then(|| round_up(now + wait, ROUNDING_MAX.min(wait / 8)))
 }
 
 pub(super) fn round_up(time: Duration, step: Duration) -> Duration {

@@ -1,12 +1,13 @@
-//! A broker's share sessions: the partitions and the request epoch of each member. A session ends
+//! A broker's share sessions: the partitions, request epoch and fetch size of each member. A session ends
 //! with its connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use wire::ErrorCode;
 
-use super::{PartitionKey, ShareError};
+use super::{Acknowledgements, FetchSize, PartitionKey, ShareError};
 
 /// The epoch that opens a session, replacing the member's previous one.
 pub const OPEN_EPOCH: i32 = 0;
@@ -29,6 +30,7 @@ struct Session {
     connection: u64,
     next_epoch: i32,
     fetches: usize,
+    fetch_size: FetchSize,
     partitions: BTreeSet<PartitionKey>,
 }
 
@@ -49,6 +51,24 @@ impl ShareSessions {
     /// Whether a member has a session.
     pub fn is_open(&self, key: &SessionKey) -> bool {
         self.sessions.contains_key(key)
+    }
+
+    /// Returns the fetch size of a member, if it has a session.
+    pub fn fetch_size(&mut self, key: &SessionKey) -> Option<&mut FetchSize> {
+        self.sessions.get_mut(key).map(|it| &mut it.fetch_size)
+    }
+
+    /// Adapts a member's fetch size to its acknowledgements, also to those that come too late.
+    pub fn acknowledged(
+        &mut self,
+        key: &SessionKey,
+        acks: &Acknowledgements,
+        lock: Duration,
+        now: Duration,
+    ) {
+        if let Some(size) = self.fetch_size(key) {
+            acks.report(size, lock, now);
+        }
     }
 
     /// Allocates an id for a connection.
@@ -73,6 +93,7 @@ impl ShareSessions {
         key: &SessionKey,
         connection: u64,
         limit: usize,
+        now: Duration,
     ) -> Result<(), ShareError> {
         self.remove(key);
         if self.sessions.len() >= limit {
@@ -80,8 +101,13 @@ impl ShareSessions {
                 format!("the broker has {limit} share sessions (group.share.max.share.sessions)");
             return Err(ShareError::new(ErrorCode::ShareSessionLimitReached, message));
         }
-        let session =
-            Session { connection, next_epoch: 1, fetches: 0, partitions: BTreeSet::new() };
+        let session = Session {
+            connection,
+            next_epoch: 1,
+            fetches: 0,
+            fetch_size: FetchSize::new(now),
+            partitions: BTreeSet::new(),
+        };
         self.sessions.insert(key.clone(), session);
         Ok(())
     }

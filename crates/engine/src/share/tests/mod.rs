@@ -12,7 +12,7 @@ use wire::record::{BatchBuilder, Batches, Limits, NewRecord};
 use super::*;
 use crate::TopicPartition;
 
-const POLICY: Policy = Policy {
+pub(super) const POLICY: Policy = Policy {
     lock_duration: Duration::from_secs(10),
     delivery_limit: 3,
     max_in_flight: 25,
@@ -41,7 +41,8 @@ fn log(bases: &[i64]) -> LogSlice {
 }
 
 fn limits(member: &str, records: i64, is_strict: bool) -> AcquireLimits {
-    AcquireLimits { member: member.into(), records, bytes: 1 << 20, is_strict, acquired: 0 }
+    let size = FetchSize::unlimited(Duration::MAX);
+    AcquireLimits { member: member.into(), records, bytes: 1 << 20, is_strict, size, acquired: 0 }
 }
 
 /// Acquires records. Returns the first offset, last offset and delivery count of each range.
@@ -105,24 +106,33 @@ fn acknowledgement_that_overlaps_accepted_offsets_still_accepts_the_rest() {
 }
 
 #[test]
-fn record_on_its_final_delivery_attempt_is_acquired_alone() {
+fn a_last_attempt_after_a_crash_is_acquired_alone() {
     let (p, log) = (&mut new_partition(), &log(&[0]));
     for expected in [(0, 9, 1), (0, 9, 2), (0, 0, 3), (1, 1, 3)] {
         assert_eq!(fetch(p, log, limits("a", 99, false), 0), [expected]);
-        p.end_session("a", SessionEnd::Lost, Duration::ZERO);
+        p.end_session("a", Ending::Crashed, Duration::ZERO);
     }
 }
 
 #[test]
-fn member_close_does_not_count_as_final_delivery_until_lock_duration_elapses() {
+fn last_attempts_after_releases_are_acquired_together() {
     let (p, log) = (&mut new_partition(), &log(&[0]));
-    for count in [1, 2, 3, 3, 3] {
-        assert_eq!(fetch(p, log, limits("a", 1, true), 0), [(0, 0, count)]);
-        p.end_session("a", SessionEnd::Closed, Duration::ZERO);
+    for count in 1..=3 {
+        assert_eq!(fetch(p, log, limits("a", 99, false), 0), [(0, 9, count)]);
+        assert!(ack(p, "a", (0, 9, &[2]), 0));
     }
-    assert_eq!(fetch(p, log, limits("a", 1, true), 0), [(0, 0, 3)]);
-    p.end_session("a", SessionEnd::Closed, p.policy.lock_duration);
-    assert_eq!(p.snapshot().pending_dead_letters(), 1);
+}
+
+#[test]
+fn a_crash_drops_the_fetches_of_all_workers_to_one_record() {
+    for (ending, count) in [(Ending::Crashed, 1), (Ending::Closed, 10), (Ending::GivenBack, 10)] {
+        let (p, log) = (&mut new_partition(), &log(&[0]));
+        let size = FetchSize::unlimited(Duration::ZERO);
+        fetch(p, log, limits("a", 99, false), 1);
+        p.end_session("a", ending, Duration::from_secs(1));
+        let ranges = fetch(p, log, AcquireLimits { size, ..limits("b", 99, false) }, 2);
+        assert_eq!(ranges[0].1 + 1, count, "{ending:?}");
+    }
 }
 
 #[test]

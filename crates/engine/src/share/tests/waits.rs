@@ -1,4 +1,4 @@
-//! Tests of backoffs, delays, shrinking fetches and the counts of outcomes.
+//! Tests of backoffs, delays and the counts of outcomes.
 
 use wire::record::TimestampType;
 use wire::record::batch::set_max_timestamp;
@@ -35,7 +35,7 @@ fn backoff_doubles_up_to_its_maximum_and_a_close_adds_none() {
         assert_eq!(first_delivery(p, log, now), now + wait);
         now += wait;
     }
-    p.end_session("a", SessionEnd::Closed, secs(now));
+    p.end_session("a", Ending::Closed, secs(now));
     assert_eq!(first_delivery(p, log, now), now);
 }
 
@@ -76,57 +76,6 @@ fn delayed_records_take_constant_memory() {
     let p = &mut with(Policy { delay: secs(1800), ..POLICY });
     (1..20_000).for_each(|it| p.observe_end(it as i64 * 500, secs(it)));
     assert!(p.memory_bytes() < 4096, "{}", p.memory_bytes());
-}
-
-#[test]
-fn fetches_shrink_when_locks_expire_and_grow_when_work_is_quick() {
-    let (p, log) = (&mut with(Policy { delivery_limit: 9, ..POLICY }), &log(&[0, 10]));
-    let mut now = 0;
-    for (size, work) in [(20, 10), (10, 10), (3, 6), (3, 1), (6, 1), (8, 1)] {
-        let ranges = fetch(p, log, limits("a", 99, false), now);
-        let (first, last) = (ranges[0].0, ranges[ranges.len() - 1].1);
-        assert_eq!(last - first + 1, size);
-        now += work;
-        p.expire(secs(now));
-        assert_eq!(ack(p, "a", (first, last, &[1]), now), work < 10);
-    }
-}
-
-#[test]
-fn fetches_recover_for_workers_that_run_their_jobs_in_parallel() {
-    use super::super::fetch_limit::{FetchLimit, FinishedFetch};
-    for (work, fetches) in [(4, 12), (9, 60)] {
-        let mut limit = FetchLimit::NONE;
-        limit.shrink(1, false, secs(0));
-        assert_eq!(limit.records, i64::MAX);
-        limit.shrink(2, false, secs(0));
-        for index in 0..fetches {
-            limit.grow(
-                &FinishedFetch { records: limit.records, elapsed: secs(work) },
-                secs(10),
-                secs(index * work),
-            );
-        }
-        assert!(limit.records > 100, "{limit:?}");
-    }
-}
-
-#[test]
-fn a_record_that_is_given_back_again_and_again_waits_ever_longer() {
-    let (p, log) = (&mut with(POLICY), &log(&[0]));
-    for _ in 0..2 {
-        first_delivery(p, log, 0);
-        p.end_session("a", SessionEnd::Untried, secs(0));
-    }
-    assert_eq!(fetch(p, log, limits("a", 99, true), 0), [(1, 9, 1)], "the others do not wait");
-    assert!(ack(p, "a", (1, 9, &[1]), 0));
-    let mut now = first_delivery(p, log, 0);
-    for wait in [4, 16, 64] {
-        p.end_session("a", SessionEnd::Untried, secs(now));
-        assert_eq!(first_delivery(p, log, now), now + wait);
-        now += wait;
-    }
-    assert!(p.snapshot().rows().all(|(.., deliveries)| deliveries == 0));
 }
 
 #[test]
@@ -173,8 +122,7 @@ fn check_accounts(steps: &[(i32, i64)], policy: Policy) {
             }
             3..7 => _ = ack(&mut p, "a", (offset, offset, &[[0, 1, 3][now as usize % 3]]), now),
             7 => {
-                let end = [SessionEnd::Lost, SessionEnd::Closed, SessionEnd::Untried]
-                    [offset as usize % 3];
+                let end = [Ending::Crashed, Ending::Closed, Ending::GivenBack][offset as usize % 3];
                 p.end_session("a", end, secs(now));
             }
             8 => p = SharePartition::restore(&p.snapshot(), p.policy, secs(now)),
