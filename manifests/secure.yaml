@@ -10,6 +10,7 @@ spec:
   replicas: 3
   storage: {size: 10Gi}
   deletedTopicRetention: 1d
+  config: {klamm.deleted.topic.reserve.name: "true"}
   listeners:
     - name: client
       port: 9092

@@ -56,6 +56,13 @@ impl Failure {
         Self(self.0.or_hint(hint))
     }
 
+    /// Puts what has failed before the message.
+    #[must_use]
+    pub(crate) fn context(mut self, context: impl fmt::Display) -> Self {
+        self.0.message = format!("{context}: {}", self.0.message);
+        self
+    }
+
     pub(crate) fn kind(&self) -> Kind {
         self.0.kind
     }

@@ -56,6 +56,10 @@ pub struct MirrorSpec {
     /// patterns cuts over what they match then. Removing a pattern does not undo that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cut_over: Option<MirrorPart>,
+    /// What a cut-over may do to groups and records. It waits for any other, which the status names with its count.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub accept: Vec<Hazard>,
     /// Whether to copy the ACLs of the topics and groups, and those of transactional ids. Only allowed
     /// in the Cluster's namespace.
     #[serde(default)]
@@ -68,7 +72,7 @@ pub struct MirrorSpec {
     #[schemars(range(min = 1, max = 32))]
     pub replicas: Option<i32>,
     /// Whether records that the source deletes are deleted here too. Otherwise only this cluster's
-    /// retention applies.
+    /// retention applies, except in the repartition topics of Kafka Streams.
     #[serde(default)]
     pub follow_log_start: bool,
     /// What to do with topics that already have records. `Adopt` makes them read-only and continues from
@@ -78,6 +82,21 @@ pub struct MirrorSpec {
     /// An older spelling: true means `existing: Adopt`.
     #[serde(default)]
     pub adopt_existing: bool,
+}
+
+/// Something that a cut-over would move, repeat or leave behind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Hazard {
+    /// A group keeps its own offsets on this cluster, which differ from the source's.
+    GroupMoves,
+    /// A group whose offsets are not copied starts anew.
+    GroupNotMirrored,
+    /// A queue repeats the finished jobs behind an unfinished one.
+    JobsRepeat,
+    /// This cluster's shorter retention has removed records that the source has.
+    RecordsLeftBehind,
+    /// A group skips records that only the source has.
+    UnreadRecords,
 }
 
 /// Some of a Mirror's topics and groups.

@@ -35,14 +35,14 @@ fn kafka_features_describes_downgrades_and_upgrades_a_level() -> Result<()> {
     let server = Server::start(&[])?;
     let tool = Tool { kafka: &kafka, address: server.address() };
     let described = tool.finalized()?;
-    for field in ["SupportedMinVersion: 1", "SupportedMaxVersion: 11", "FinalizedVersionLevel: 11"]
+    for field in ["SupportedMinVersion: 1", "SupportedMaxVersion: 12", "FinalizedVersionLevel: 12"]
     {
         ensure!(described.contains(field), "{field}: {described}");
     }
     for (line, expected, level) in [
-        (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 11),
+        (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 12),
         (format!("downgrade --feature {FEATURE}=1"), "was downgraded to 1", 1),
-        (format!("upgrade --feature {FEATURE}=12"), "supports levels 1 to 11", 1),
+        (format!("upgrade --feature {FEATURE}=13"), "supports levels 1 to 12", 1),
         (format!("upgrade --feature {FEATURE}=2"), "was upgraded to 2", 2),
         ("upgrade --feature no.such.feature=1".to_owned(), "unknown feature", 2),
     ] {

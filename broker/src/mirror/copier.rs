@@ -10,7 +10,7 @@ use std::time::Duration;
 use client::mirror_source::{MirrorSource, Position, SettingsKind};
 use client::{ClusterMetadata, TopicPartition};
 use engine::metadata::{Image, MirrorLink, Topic};
-use engine::mirror::{CopyState, RecordCount, SourceCompaction, SourceEpoch};
+use engine::mirror::{CopyState, RecordCount, SourceCompaction, SourceEpoch, is_repartition_topic};
 use engine::{LeaderEpoch, Offset, TopicId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -197,7 +197,11 @@ impl Copier {
             mirror.check_change(image, ObjectKind::Topic, &topic.name, Change::Trim).is_ok()
         };
         let is_ignored = topic.link.as_ref().is_some_and(|link| link.history.ignores_source_start);
-        self.spec.follow_log_start && !is_ignored && image.mirror(&self.name).is_some_and(may_trim)
+        // Without a history, a former standby's deletions could not be told from new ones.
+        let is_purged = is_repartition_topic(&topic.name) && image.has_mirror_history();
+        (self.spec.follow_log_start || is_purged)
+            && !is_ignored
+            && image.mirror(&self.name).is_some_and(may_trim)
     }
 
     /// Runs until its task is aborted.

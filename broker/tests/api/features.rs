@@ -6,7 +6,7 @@ use wire::{ApiVersionsRequest, DrainBrokerRequest, UpdateFeaturesRequest, Update
 use crate::harness::{TestClient, text, versions, with_broker};
 
 const NAME: &str = "klamm.metadata.version";
-const LATEST_LEVEL: i16 = 11;
+const LATEST_LEVEL: i16 = 12;
 const UPGRADE: i8 = 1;
 const SAFE: i8 = 2;
 const UNSAFE: i8 = 3;
@@ -76,8 +76,8 @@ fn invalid_updates_are_rejected_with_a_message() {
         for version in 1..=2 {
             for (updates, expected_text) in [
                 (vec![feature_update(NAME, 1, UPGRADE)], "only allows an upgrade"),
-                (vec![feature_update(NAME, LATEST_LEVEL + 1, UPGRADE)], "supports levels 1 to 11"),
-                (vec![feature_update(NAME, 0, UNSAFE)], "supports levels 1 to 11"),
+                (vec![feature_update(NAME, LATEST_LEVEL + 1, UPGRADE)], "supports levels 1 to 12"),
+                (vec![feature_update(NAME, 0, UNSAFE)], "supports levels 1 to 12"),
                 (vec![feature_update(NAME, 1, 7)], "unknown upgrade type 7"),
                 (
                     vec![

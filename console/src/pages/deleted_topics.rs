@@ -78,6 +78,9 @@ pub(crate) async fn undelete(ctx: &Context) -> Result<Outcome> {
         );
         // The question was about the topic that has the former name.
         let may_swap = ctx.request.flag("swap")? && *name == *topic.name;
+        if may_swap {
+            admin.check_swap(name).await?;
+        }
         admin.undelete_topic(topic.topic_id, name, may_swap, &settings).await?;
         return Ok(Outcome::Done {
             message: format!("Undeleted {name}"),
@@ -88,12 +91,13 @@ pub(crate) async fn undelete(ctx: &Context) -> Result<Outcome> {
     let preview = admin.preview_undelete(&topic, retention_ms).await?;
     let is_expiry_unknown = preview.offline_partitions > 0 && retention_ms >= 0;
     let is_taken = admin.topics(None).await?.topics.contains_key(&*topic.name);
+    let hidden = if is_taken { admin.preview_swap(&topic.name).await?.records } else { 0 };
     let consequence = html! {
         p { strong.name { (&*topic.name) } " returns with " (count(preview.records)) " records, its settings, and the offsets of its groups." }
         @if preview.offline_partitions > 0 { p { (preview.offline_partitions) " partitions have no leader, and their records are not counted." } }
         label { "Name" input name="as" value=(&*topic.name) required maxlength="249"; }
         @if is_taken {
-            p { "A newer topic has this name. Enter another one, or stop its clients and swap the two." }
+            p { "A newer topic has this name. Enter another one, or stop its clients and swap the two, which hides its " (count(hidden)) " records." }
             label.check { input type="checkbox" name="swap" value="true"; "Delete and keep the newer topic" }
         }
         @if preview.expired > 0 {

@@ -1,6 +1,9 @@
 //! The definition and the states of a mirror, as Klamm's private APIs carry them.
 
+use std::collections::BTreeSet;
+
 use crate::named_enum::{named_enum, numbered_enum};
+use crate::{DecodeError, Reader, Writer};
 
 named_enum! {
     /// The state of a mirror. Its topics are read-only until they are promoted.
@@ -115,30 +118,59 @@ named_enum! {
         UnreadRecords,
         /// A queue would get jobs here that it has finished in the source.
         JobsRepeat,
+        /// A group's offsets on this cluster differ from the source's, and do not follow.
+        GroupMoves,
+        /// A group of the source reads mirrored topics, and the mirror does not copy its offsets.
+        GroupNotMirrored,
+        /// This cluster's shorter retention has removed records that the source has.
+        RecordsLeftBehind,
+        /// A cut-over waits until a hazard has ended or is accepted.
+        NotAccepted,
+        /// A setting that guards or bounds the source's topic is weaker on this cluster.
+        WeakerSettings,
     }
 }
 
 impl ProblemReason {
-    /// Whether the problem is only for information, and does not hold up a cut-over.
+    /// What would move a group, repeat work or leave records behind. A cut-over must accept each by name.
+    pub const HAZARDS: [Self; 5] = [
+        Self::GroupMoves,
+        Self::GroupNotMirrored,
+        Self::JobsRepeat,
+        Self::RecordsLeftBehind,
+        Self::UnreadRecords,
+    ];
+
+    /// Whether it is one of the [hazards](Self::HAZARDS).
+    pub fn is_hazard(self) -> bool {
+        Self::HAZARDS.contains(&self)
+    }
+
+    /// Returns the hazard with this name.
+    pub fn parse_hazard(name: &str) -> Option<Self> {
+        Self::parse(name).filter(|it| it.is_hazard())
+    }
+
+    /// Whether the problem is no fault of the mirror.
     pub fn is_notice(self) -> bool {
-        matches!(
-            self,
-            Self::SourceTopicDeleted
-                | Self::GroupRunsHere
-                | Self::NothingMatches
-                | Self::PartlyVisible
-                | Self::ShorterRetention
-                | Self::LocalSettings
-                | Self::LocalAcls
-                | Self::ConsumersOnSource
-                | Self::UnreadRecords
-                | Self::JobsRepeat
-        )
+        self.is_hazard()
+            || matches!(
+                self,
+                Self::SourceTopicDeleted
+                    | Self::GroupRunsHere
+                    | Self::NothingMatches
+                    | Self::PartlyVisible
+                    | Self::ShorterRetention
+                    | Self::WeakerSettings
+                    | Self::LocalSettings
+                    | Self::LocalAcls
+                    | Self::ConsumersOnSource
+            )
     }
 
     /// Whether the problem is a normal step of a cut-over.
     pub fn is_wait(self) -> bool {
-        matches!(self, Self::SourceInUse | Self::CatchingUp)
+        matches!(self, Self::SourceInUse | Self::CatchingUp | Self::NotAccepted)
     }
 }
 
@@ -155,6 +187,34 @@ impl Problem {
     /// Creates a problem.
     pub fn new(reason: ProblemReason, message: impl std::fmt::Display) -> Self {
         Self { reason, message: message.to_string() }
+    }
+}
+
+/// How far a group's own offsets are from the source's, summed over its partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Drift {
+    /// The offsets that it would read again.
+    pub behind: i64,
+    /// The offsets that it would skip.
+    pub ahead: i64,
+}
+
+impl Drift {
+    /// Adds a partition.
+    pub fn add(&mut self, here: i64, in_source: i64) {
+        self.behind = self.behind.saturating_add(in_source.saturating_sub(here).max(0));
+        self.ahead = self.ahead.saturating_add(here.saturating_sub(in_source).max(0));
+    }
+
+    /// Encodes it for [`Tag::Drift`](crate::Tag::Drift).
+    pub fn write(&self, w: &mut Writer) {
+        w.i64(self.behind);
+        w.i64(self.ahead);
+    }
+
+    /// Decodes it.
+    pub fn read(r: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self { behind: r.i64()?, ahead: r.i64()? })
     }
 }
 
@@ -221,6 +281,8 @@ pub struct MirrorSpec {
     pub follow_log_start: bool,
     /// Whether topics that already have records continue from the source.
     pub adopt_existing: bool,
+    /// The [hazards](ProblemReason::HAZARDS) that do not hold up a cut-over.
+    pub accepted: BTreeSet<ProblemReason>,
 }
 
 impl MirrorSpec {
@@ -243,6 +305,7 @@ impl MirrorSpec {
             ),
             ("follow.log.start", flag(self.follow_log_start)),
             ("adopt.existing", flag(self.adopt_existing)),
+            ("accept", self.accepted.iter().map(|it| it.name().to_owned()).collect()),
         ];
         let pairs = |(key, values): (_, Vec<String>)| values.into_iter().map(move |it| (key, it));
         lists.into_iter().flat_map(pairs).collect()
@@ -272,6 +335,9 @@ impl MirrorSpec {
                 }
                 "follow.log.start" => spec.follow_log_start = value.parse().map_err(|_| key)?,
                 "adopt.existing" => spec.adopt_existing = value.parse().map_err(|_| key)?,
+                "accept" => {
+                    _ = spec.accepted.insert(ProblemReason::parse_hazard(value).ok_or(key)?)
+                }
                 _ => return Err(key),
             }
         }

@@ -9,6 +9,11 @@ pub const TOPICS_SETTING: &str = "klamm.share.topics";
 /// Starts the ids of the groups that hold a redrive's progress.
 pub const REDRIVE_PREFIX: &str = "klamm-redrive:";
 
+/// Returns the dead-letter topic, if a group holds a redrive's progress.
+pub fn redriven_topic(group: &str) -> Option<&str> {
+    Some(group.strip_prefix(REDRIVE_PREFIX)?.split_once(':')?.0)
+}
+
 /// Whether a group holds a page of a redrive's progress. Its offsets are no positions.
 pub fn is_redrive_page(group: &str) -> bool {
     group.strip_prefix(REDRIVE_PREFIX).is_some_and(|rest| rest.split(':').count() == 3)

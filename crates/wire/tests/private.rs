@@ -177,6 +177,7 @@ fn tags_have_the_released_numbers() {
         (Tag::JobTotals, 10_002),
         (Tag::Initialize, 10_003),
         (Tag::Untried, 10_004),
+        (Tag::Drift, 10_000),
         (Tag::CachedBatches, 10_005),
         (Tag::Lineage, 10_006),
         (Tag::TraceContext, 10_000),

@@ -1,7 +1,7 @@
 //! Derives the brokers' definition of a mirror from the resource and its namespace's grant. Performs no I/O.
 
-use client::admin::mirrors::{MirrorSpec, MirrorState};
-use crds::mirror::{DesiredMirrorState, MirrorReason};
+use client::admin::mirrors::{MirrorSpec, MirrorState, ProblemReason};
+use crds::mirror::{DesiredMirrorState, Hazard, MirrorReason};
 use crds::resource::{cluster_key, key};
 use crds::{Cluster, Kind, Mirror};
 
@@ -27,6 +27,16 @@ pub(crate) fn state(mirror: &Mirror) -> MirrorState {
     }
 }
 
+fn hazard(hazard: Hazard) -> ProblemReason {
+    match hazard {
+        Hazard::GroupMoves => ProblemReason::GroupMoves,
+        Hazard::GroupNotMirrored => ProblemReason::GroupNotMirrored,
+        Hazard::JobsRepeat => ProblemReason::JobsRepeat,
+        Hazard::RecordsLeftBehind => ProblemReason::RecordsLeftBehind,
+        Hazard::UnreadRecords => ProblemReason::UnreadRecords,
+    }
+}
+
 pub(crate) fn definition(mirror: &Mirror, cluster: &Cluster) -> Result<MirrorSpec, Problem> {
     let spec = &mirror.spec;
     let rate_limit = spec.rate_limit.as_ref().map(|it| it.bytes().map(i64::unsigned_abs));
@@ -43,6 +53,7 @@ pub(crate) fn definition(mirror: &Mirror, cluster: &Cluster) -> Result<MirrorSpe
             .transpose()
             .map_err(|error| (MirrorReason::Refused, format!("spec.rateLimit: {error}")))?,
         replication_factor: spec.replicas.and_then(|it| i16::try_from(it).ok()),
+        accepted: spec.accept.iter().map(|it| hazard(*it)).collect(),
         follow_log_start: spec.follow_log_start,
         adopt_existing: spec.adopt_existing
             || spec.existing == Some(crds::topic::ExistingPolicy::Adopt),

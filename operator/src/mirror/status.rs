@@ -52,6 +52,13 @@ pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Pro
     };
     let mut sentences: Vec<String> =
         problems.iter().map(|problem| format!("{}: {}", problem.reason, problem.message)).collect();
+    if first.is_some_and(|it| has_reason(it, |it| it == ProblemReason::NotAccepted)) {
+        sentences.insert(
+            0,
+            "the cut-over waits until its hazards have ended or are named in spec.accept"
+                .to_owned(),
+        );
+    }
     if reason == MirrorReason::Starting && !mirror.unexamined.is_empty() {
         sentences.insert(0, format!("waiting for {}", mirror.unexamined.join(", ")));
     }

@@ -66,10 +66,16 @@ async fn execute(
         Step::Create(new_topic) => {
             admin.create_topic(new_topic, false).await.map(drop).map_err(AdminError::from)
         }
-        Step::Undelete { topic_id, may_swap } => admin
-            .undelete_topic(*topic_id, &name, *may_swap, &std::collections::BTreeMap::new())
-            .await
-            .map_err(AdminError::from),
+        Step::Undelete { topic_id, may_swap } => {
+            if *may_swap && let Err(error) = admin.check_swap(&name).await {
+                return Err(definite_failure(TopicReason::StepFailed, error.to_string()));
+            }
+            let settings = std::collections::BTreeMap::new();
+            admin
+                .undelete_topic(*topic_id, &name, *may_swap, &settings)
+                .await
+                .map_err(AdminError::from)
+        }
         Step::AddPartitions { to } => {
             admin.create_partitions(&name, *to, false).await.map_err(AdminError::from)
         }

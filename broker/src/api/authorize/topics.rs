@@ -127,8 +127,9 @@ impl Rule for wire::CreatePartitionsRequest {
     }
 }
 
-/// Producers and consumers need these settings to encode and decode a topic's records.
-const ENCODING_SETTINGS: [&str; 4] = [
+/// Producers and consumers need these settings to encode and decode a topic's records, and to know what a key means.
+const ENCODING_SETTINGS: [&str; 5] = [
+    "cleanup.policy",
     "klamm.schema.key.subject",
     "klamm.schema.key.validation",
     "klamm.schema.value.subject",

@@ -143,9 +143,18 @@ async fn create_missing(
     names: &BTreeSet<Str>,
 ) -> BTreeMap<String, ErrorCode> {
     let state = ctx.state();
+    let is_reserved = |name: &str| {
+        state.settings.broker.deleted_topic_reserve_name
+            && state
+                .image
+                .formerly_named(name)
+                .iter()
+                .any(|(it, _)| it.is_deleted() && it.visible_name() == name)
+    };
     let missing: Vec<String> = names
         .iter()
         .filter(|name| state.image.topic(name).is_none() && check_topic_name(name).is_ok())
+        .filter(|name| !is_reserved(name))
         .filter(|name| ctx.would_allow(Operation::Describe, ResourceType::Topic, name))
         .map(ToString::to_string)
         .collect();

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use engine::TopicPartition;
-use engine::group::{ImportRequest, ImportedStart, OffsetToCommit};
+use engine::group::{ImportReply, ImportRequest, ImportedStart, OffsetToCommit};
 use futures_util::{StreamExt, stream};
 use wire::sync_mirror::request::{ImportedGroup, ImportedOffset};
 use wire::sync_mirror::response::ImportResult;
-use wire::{ErrorCode, SyncMirrorRequest, SyncMirrorResponse};
+use wire::{ErrorCode, SyncMirrorRequest, SyncMirrorResponse, Tag, TaggedFields};
 use world::tasks::{Pool, blocking};
 
 use super::super::context::RequestContext;
@@ -41,14 +41,16 @@ pub(crate) async fn handle(ctx: RequestContext, request: SyncMirrorRequest) -> S
     let imports = stream::iter(&request.groups).map(|group| import(&ctx, group));
     let groups = imports.buffered(CONCURRENCY).map(|result| ImportResult {
         error_code: result.err().unwrap_or(ErrorCode::None).number(),
-        is_local: result == Ok(true),
-        ..Default::default()
+        is_local: result.is_ok_and(|it| it.is_local),
+        unknown: match result {
+            Ok(reply) if reply.is_local => TaggedFields::with(Tag::Drift, |w| reply.drift.write(w)),
+            _ => TaggedFields::EMPTY,
+        },
     });
     SyncMirrorResponse { partitions, groups: groups.collect().await, ..Default::default() }
 }
 
-/// Returns whether the group has run on this cluster.
-async fn import(ctx: &RequestContext, group: &ImportedGroup) -> Result<bool, ErrorCode> {
+async fn import(ctx: &RequestContext, group: &ImportedGroup) -> Result<ImportReply, ErrorCode> {
     let state = ctx.state();
     let mut starts = BTreeMap::new();
     let mut request = ImportRequest {
@@ -82,12 +84,12 @@ async fn import(ctx: &RequestContext, group: &ImportedGroup) -> Result<bool, Err
         });
     }
     if group.is_share {
-        let follows =
+        let reply =
             ctx.groups().share_step(&group.group_id, move |step| step.import_offsets(&starts));
-        return follows.await.map(|follows| !follows).map_err(|error| error.code);
+        return reply.await.map_err(|error| error.code);
     }
     let reply =
         ctx.groups().request(&group.group_id, request).await.map_err(|error| error.code())?;
     let reply = reply.map_err(|error| KafkaCode::code(&error))?;
-    if reply.is_pending { Err(ErrorCode::UnstableOffsetCommit) } else { Ok(reply.is_local) }
+    if reply.is_pending { Err(ErrorCode::UnstableOffsetCommit) } else { Ok(reply) }
 }

@@ -8,15 +8,15 @@ use client::admin::{Operation, ResourceType};
 use client::mirror_source::{GroupOffsets, ListedGroup, MirrorSource, explain};
 use engine::metadata::{CONSUMER_OFFSETS, Resource};
 use engine::mirror::{
-    CopyLog, Dependency, GroupEvidence, HeldOffsets, NameKind, OffsetEvidence, Progress, SourceLog,
-    Watched,
+    Area, CopyLog, Dependency, GroupEvidence, HeldOffsets, NameKind, OffsetEvidence, Pass,
+    Progress, SourceLog, Watched,
 };
 use engine::{BrokerId, Offset, TopicPartition};
 use futures_util::future::join_all;
-use wire::mirror::{Problem, ProblemReason};
+use wire::mirror::{Drift, Problem, ProblemReason};
 use wire::ownership::{Change, ObjectKind};
 use wire::sync_mirror::request::{ImportedGroup, ImportedOffset};
-use wire::{ErrorCode, Str, SyncMirrorRequest};
+use wire::{ErrorCode, Str, SyncMirrorRequest, Tag};
 
 use super::Supervisor;
 use super::partitions::{Reports, SourceLogs};
@@ -58,6 +58,8 @@ struct GroupState {
     watched: BTreeMap<TopicPartition, Watched>,
     /// What its coordinator has confirmed.
     stored: BTreeMap<TopicPartition, Position>,
+    /// How far its own offsets were from the source's then.
+    drift: Drift,
     /// The result of the last attempt.
     problem: Option<Problem>,
 }
@@ -168,6 +170,7 @@ impl Supervisor {
         for (id, evidence) in &mut progress.groups {
             let Some(offsets) = &mut evidence.offsets else { continue };
             let group = &state.groups[id];
+            evidence.drift = group.drift;
             evidence.problem = blockage.clone().or_else(|| group.problem.clone());
             for (name, offset) in offsets {
                 offset.stored = group.stored.get(name).map(|stored| stored.offset);
@@ -247,6 +250,38 @@ impl Supervisor {
             }
         }
         latest
+    }
+
+    /// Names the groups that read the topics to be promoted, and do not match. A source may hide them or be unable
+    /// to list them, which holds nothing up.
+    pub(super) async fn find_other_groups(&self, source: &MirrorSource) {
+        let mut pass = Pass { started_at: self.node.now().tick, ..Pass::default() };
+        let mut listing = source.list_groups().await;
+        if !listing.errors.is_empty() {
+            // What was known before stays.
+            pass.items = lock(&self.status)
+                .inventory
+                .passes
+                .get(&Area::OtherGroups)
+                .map(|it| it.items.clone())
+                .unwrap_or_default();
+        }
+        listing
+            .groups
+            .retain(|id, _| self.mirror.spec.groups.is_empty() || !self.selection.has_group(id));
+        let is_chosen = |topic: &str| self.part.as_ref().is_none_or(|it| it.has_topic(topic));
+        for (id, offsets) in source.read_offsets(&listing.groups).await {
+            let mut offsets = offsets.unwrap_or_default();
+            offsets.retain(|name, _| self.should_copy(&name.topic) && is_chosen(&name.topic));
+            let Some(first) = offsets.keys().next() else { continue };
+            let message = format!(
+                "group {id} would start anew in {} partition(s), as in {first}; hint: add it to the mirror's groups",
+                offsets.len()
+            );
+            pass.items
+                .insert(id, vec![Problem { reason: ProblemReason::GroupNotMirrored, message }]);
+        }
+        self.report_pass(Area::OtherGroups, Ok(pass));
     }
 
     fn dead_letter_topic(&self, group: &str) -> Option<String> {
@@ -343,12 +378,11 @@ impl Supervisor {
     fn coordinator_of(&self, group: &str) -> Result<BrokerId, String> {
         let state = self.node.state();
         let mirror = self.current();
-        if !mirror.allows(
-            (&state.image, &self.node.security.config),
-            Operation::Read,
-            ResourceType::Group,
-            group,
-        ) {
+        let security = (&state.image, &self.node.security.config);
+        // A redrive's progress belongs to its topic, which the mirror may write.
+        if wire::queue::redriven_topic(group).is_none()
+            && !mirror.allows(security, Operation::Read, ResourceType::Group, group)
+        {
             return Err("the user who defined the mirror needs Read on it".to_owned());
         }
         mirror
@@ -401,6 +435,8 @@ impl Supervisor {
                 }
                 Some(result) => {
                     group.stored.extend(positions);
+                    let drift = result.unknown.read(Tag::Drift, Drift::read);
+                    group.drift = drift.ok().flatten().unwrap_or_default();
                     let message =
                         format!("group {id} has run on this cluster, and keeps its offsets");
                     result

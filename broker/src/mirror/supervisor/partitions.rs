@@ -81,10 +81,14 @@ impl Supervisor {
             Ok(read) => read,
             Err(problem) => {
                 progress.gaps.push(problem);
-                // A failover's preview still names the topics that were never copied.
+                // A failover's preview still names the topics that were never copied, and the groups' hazards.
                 progress.partitions = self.evidence(&state.logs, &reports);
                 progress.partitions.retain(|_, evidence| evidence.copy == CopyLog::NotMirrored);
-                self.report(|status| status.inventory.progress = Some(progress));
+                self.report(|status| {
+                    let earlier = status.inventory.progress.iter();
+                    progress.gaps.extend(earlier.flat_map(Progress::hazards_of_groups));
+                    status.inventory.progress = Some(progress);
+                });
                 return reports;
             }
         };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use engine::TopicPartition;
 use engine::metadata::{Promotion, Promotions, Topic};
 use engine::mirror::{CutOverScope, Verdict, decide_cut_over};
+use wire::mirror::ProblemReason;
 
 use super::Supervisor;
 use super::partitions::Reports;
@@ -39,9 +40,14 @@ impl Supervisor {
         let image = &self.node.state().image;
         let history = &self.mirror.history;
         let moved_groups = history.moved_groups.union(&history.released_groups);
+        let accepted = match image.has_mirror_hazards() {
+            true => Vec::from_iter(self.mirror.spec.accepted.iter().copied()),
+            false => ProblemReason::HAZARDS.into(),
+        };
         let scope = CutOverScope {
             spec: &self.mirror.spec,
             part: self.part.as_ref(),
+            accepted: &accepted,
             promoted_topics: &Vec::from_iter(history.moved_topics.keys().map(String::as_str)),
             moved_groups: &Vec::from_iter(moved_groups.map(String::as_str)),
         };

@@ -46,6 +46,7 @@ impl Supervisor {
             self.report_pass(Area::Topics, pass);
             if let (Ok(source), true) = (source, is_right_source) {
                 Box::pin(self.sync_access(&source, &probes, &mut access)).await;
+                Box::pin(self.find_other_groups(&source)).await;
             }
             tokio::select! {
                 biased;

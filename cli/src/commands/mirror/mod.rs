@@ -6,6 +6,7 @@ mod define;
 mod inventory;
 mod promote;
 mod repair;
+mod reverse;
 mod status;
 mod verify;
 
@@ -38,7 +39,7 @@ pub(crate) enum MirrorCommand {
     /// Make the topics writable now, without the source
     Failover(promote::FailoverArgs),
     /// Cut over, and make the source follow this cluster; both must be Klamm
-    Reverse(promote::ReverseArgs),
+    Reverse(reverse::ReverseArgs),
     /// Stop copying for now
     Pause(Target),
     /// Continue copying, and withdraw a pending cut-over
@@ -112,7 +113,7 @@ pub(crate) fn run(command: &MirrorCommand) -> Result<(), Failure> {
             MirrorCommand::Verify(args) => verify::run(args).await,
             MirrorCommand::Cutover(args) => promote::cutover(args).await,
             MirrorCommand::Failover(args) => promote::failover(args).await,
-            MirrorCommand::Reverse(args) => promote::reverse(args).await,
+            MirrorCommand::Reverse(args) => reverse::reverse(args).await,
             MirrorCommand::Pause(target) => {
                 change_state(target, MirrorState::Paused, "paused").await
             }

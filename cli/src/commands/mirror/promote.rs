@@ -1,7 +1,8 @@
-//! `klamm mirror cutover`, `failover` and `reverse`. The controller promotes; these commands ask and watch.
+//! `klamm mirror cutover` and `failover`. The controller promotes; these commands ask and watch.
 
 use std::time::Duration;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::Admin;
 use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, ProblemReason,
@@ -9,19 +10,33 @@ use client::admin::mirrors::{
 use engine::mirror::Selection;
 
 use super::status::{self, PROBLEM_GRACE, Progress, find_problem};
-use super::{SourceArgs, Target, definition_of, describe, set_state, source_failure, state_of};
+use super::{Target, definition_of, describe, set_state, state_of};
 use crate::failure::Failure;
-use crate::options::{duration, with_default_port};
+use crate::options::duration;
 use crate::output::{self, Format, FormatParser, pluralize};
 use crate::session;
 
-/// The length up to which names are joined into one pattern.
-const PATTERN_BYTES: usize = 600;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// When a cut-over may go ahead.
+#[derive(Debug, clap::Args)]
+pub(super) struct Conditions {
+    /// How long to wait for the source's clients to stop, instead of refusing
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    wait: Option<Duration>,
+    /// Go ahead although this would move a group, repeat work or leave records behind; can be repeated
+    #[arg(long, value_name = "HAZARD", value_delimiter = ',', value_parser = hazard())]
+    accept: Vec<ProblemReason>,
+}
+
+fn hazard() -> impl TypedValueParser<Value = ProblemReason> {
+    PossibleValuesParser::new(ProblemReason::HAZARDS.map(ProblemReason::name))
+        .map(|name| ProblemReason::parse_hazard(&name).expect("it is one of the names"))
+}
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Stop the source's producers and consumers first. If the cut-over is refused or you press \
+    after_help = "Stop the source's producers and consumers first. If the cut-over fails or you press \
                         Ctrl-C, the mirror goes on as before. If this command is killed, the brokers go on with \
                         the cut-over; run it again to follow that."
 )]
@@ -32,9 +47,8 @@ pub(crate) struct CutoverArgs {
     /// Only the groups that match this regular expression; they are no longer copied; can be repeated
     #[arg(long, value_name = "REGEX", value_parser = super::define::pattern)]
     groups: Vec<String>,
-    /// How long to wait for the source's clients to stop, instead of refusing
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    wait: Option<Duration>,
+    #[command(flatten)]
+    conditions: Conditions,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
@@ -45,7 +59,7 @@ pub(crate) struct CutoverArgs {
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Records that were not copied yet are left behind, and open transactions are aborted. \
-                        Without --yes, the command reports what is known to be missing and exits with 1."
+                        The command first reports what is known to be lost or repeated. Without --yes, it then exits with 1."
 )]
 pub(crate) struct FailoverArgs {
     /// Make the change
@@ -58,33 +72,11 @@ pub(crate) struct FailoverArgs {
     target: Target,
 }
 
-#[derive(Debug, clap::Args)]
-#[command(
-    after_help = "The mirror is replaced by one with the same name and patterns in the former source. \
-                        The command can be repeated after a failure."
-)]
-pub(crate) struct ReverseArgs {
-    /// Addresses at which the source's brokers reach this cluster [default: its advertised ones]
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = with_default_port)]
-    address: Vec<String>,
-    /// The source's brokers read this cluster's TLS and SASL settings from NAME.properties in their
-    /// klamm.mirror.credentials.dir
-    #[arg(long, value_name = "NAME")]
-    credentials: Option<String>,
-    /// URL of this cluster's schema registry; required if the mirror copies schemas
-    #[arg(long, value_name = "URL")]
-    schema_registry: Option<String>,
-    #[command(flatten)]
-    source: SourceArgs,
-    #[command(flatten)]
-    target: Target,
-}
-
 pub(super) async fn cutover(args: &CutoverArgs) -> Result<(), Failure> {
     let admin = session::admin(&args.target.connect)?;
     let name = &args.target.name;
     if args.topics.is_empty() && args.groups.is_empty() {
-        return report(&cut_over(&admin, name, args.wait).await?, args.output);
+        return report(&cut_over(&admin, name, None, &args.conditions).await?, args.output);
     }
     let part = MirrorSpec {
         topics: args.topics.clone(),
@@ -92,7 +84,7 @@ pub(super) async fn cutover(args: &CutoverArgs) -> Result<(), Failure> {
         ..MirrorSpec::default()
     };
     let selection = Selection::new(&part).map_err(Failure::usage)?;
-    let mirror = cut_over_part(&admin, name, &part, args.wait).await?;
+    let mirror = cut_over(&admin, name, Some(part), &args.conditions).await?;
     if args.output == Format::Json {
         return output::json(&status::to_json(&mirror));
     }
@@ -108,70 +100,102 @@ pub(super) async fn cutover(args: &CutoverArgs) -> Result<(), Failure> {
     ))
 }
 
-async fn cut_over_part(
+/// Cuts over the whole mirror, or the topics and groups of `part`. If that fails for any reason, withdraws the request.
+pub(super) async fn cut_over(
     admin: &Admin,
     name: &str,
-    part: &MirrorSpec,
-    wait: Option<Duration>,
+    part: Option<MirrorSpec>,
+    conditions: &Conditions,
 ) -> Result<DescribedMirror, Failure> {
-    let withdrawal = MirrorChange::new(name, MirrorOperation::CutOverPart);
-    if !describe(admin, name, false).await?.is_cutting_over_part {
+    let before = describe(admin, name, false).await?;
+    let is_done = if part.is_some() { is_part_done } else { is_promoted };
+    if part.is_some() && !before.is_cutting_over_part {
         // The same patterns may match more than they did the last time.
-        admin.alter_mirror(withdrawal).await?;
+        admin.alter_mirror(MirrorChange::new(name, MirrorOperation::CutOverPart)).await?;
     }
-    admin.alter_mirror(MirrorChange { spec: Some(part), ..withdrawal }).await?;
-    let is_done = |mirror: &DescribedMirror| mirror.has_part && !mirror.is_cutting_over_part;
-    await_cut_over(admin, name, wait, MirrorState::Mirroring, is_done).await
+    let mut change = match part {
+        Some(_) => MirrorChange::new(name, MirrorOperation::CutOverPart),
+        None => MirrorChange {
+            state: Some(MirrorState::CutOver),
+            ..MirrorChange::new(name, MirrorOperation::SetState)
+        },
+    };
+    let accepted = conditions.accept.iter().copied().collect();
+    let spec = MirrorSpec { accepted, ..part.unwrap_or_default() };
+    change.spec = Some(&spec);
+    let attempt = async {
+        match admin.alter_mirror(change).await {
+            // Nothing was changed, and a pending cut-over is someone else's.
+            Err(error) if !error.is_retriable() => Err(Failure::from(error)),
+            Err(error) => Ok(Err(error.into())),
+            Ok(()) => Ok(watch(admin, name, conditions.wait, is_done).await),
+        }
+    };
+    let outcome = tokio::select! {
+        biased;
+        _ = session::shutdown_signal() => Err(Failure::new("interrupted")),
+        outcome = attempt => outcome?,
+    };
+    let cause = match outcome {
+        Ok(()) => return describe_promoted(admin, name).await,
+        Err(cause) => cause,
+    };
+    let was_paused = state_of(&before)? == MirrorState::Paused;
+    let previous = if was_paused { MirrorState::Paused } else { MirrorState::Mirroring };
+    match withdraw(admin, name, previous).await {
+        Ok(mirror) if is_done(&mirror) => describe_promoted(admin, name).await,
+        Ok(_) => Err(cause.context(format!("mirror {name} was not cut over"))),
+        Err(failure) => Err(Failure::new(format!(
+            "{}; the cut-over may still be pending, and then happens as soon as the source is idle: {}",
+            cause.message(),
+            failure.message()
+        ))
+        .hint(format!("withdraw it with `klamm mirror resume {name}`, or repeat this command"))),
+    }
 }
 
-async fn cut_over(
+/// Ends a pending cut-over, which the next pause in the source's traffic would complete. Returns the mirror afterwards.
+async fn withdraw(
     admin: &Admin,
     name: &str,
-    wait: Option<Duration>,
+    state: MirrorState,
 ) -> Result<DescribedMirror, Failure> {
-    let before = state_of(&describe(admin, name, false).await?)?;
-    set_state(admin, name, MirrorState::CutOver).await?;
-    let previous = if before == MirrorState::Paused { before } else { MirrorState::Mirroring };
-    await_cut_over(admin, name, wait, previous, is_promoted).await
+    let mirror = describe(admin, name, false).await?;
+    if !is_pending(&mirror) {
+        return Ok(mirror);
+    }
+    let withdrawn = set_state(admin, name, state).await;
+    let mirror = describe(admin, name, false).await?;
+    match withdrawn {
+        Err(error) if is_pending(&mirror) => Err(error.into()),
+        _ => Ok(mirror),
+    }
+}
+
+async fn describe_promoted(admin: &Admin, name: &str) -> Result<DescribedMirror, Failure> {
+    let described = describe(admin, name, true).await;
+    described.map_err(|it| it.context("the promotion is complete, but cannot be described"))
+}
+
+fn is_pending(mirror: &DescribedMirror) -> bool {
+    mirror.state == MirrorState::CuttingOver.name() || mirror.is_cutting_over_part
 }
 
 fn is_promoted(mirror: &DescribedMirror) -> bool {
     state_of(mirror).is_ok_and(MirrorState::is_promoted)
 }
 
-/// Follows a cut-over, and returns the mirror to the `previous` state if it is refused or interrupted.
-async fn await_cut_over(
-    admin: &Admin,
-    name: &str,
-    wait: Option<Duration>,
-    previous: MirrorState,
-    is_done: fn(&DescribedMirror) -> bool,
-) -> Result<DescribedMirror, Failure> {
-    let refusal = tokio::select! {
-        biased;
-        _ = session::shutdown_signal() => "interrupted".to_owned(),
-        outcome = watch(admin, name, wait, is_done) => match outcome? {
-            None => return describe(admin, name, true).await,
-            Some(refusal) => refusal,
-        },
-    };
-    // Otherwise the next pause in the source's traffic would promote the topics.
-    let reverted = set_state(admin, name, previous).await;
-    let mirror = describe(admin, name, true).await?;
-    if is_done(&mirror) {
-        return Ok(mirror);
-    }
-    reverted.map_err(|error| Failure::new(format!("the cut-over is still pending: {error}")))?;
-    Err(Failure::new(format!("mirror {name} was not cut over: {refusal}")))
+fn is_part_done(mirror: &DescribedMirror) -> bool {
+    mirror.has_part && !mirror.is_cutting_over_part
 }
 
-/// Waits for a promotion. Returns the reason to give up instead, if there is one.
+/// Waits for a promotion, or fails with the reason to give up.
 async fn watch(
     admin: &Admin,
     name: &str,
     wait: Option<Duration>,
     is_done: fn(&DescribedMirror) -> bool,
-) -> Result<Option<String>, Failure> {
+) -> Result<(), Failure> {
     let clock = &admin.cluster().world().clock;
     let started = clock.tick();
     let mut progress = Progress::new(started);
@@ -180,33 +204,26 @@ async fn watch(
     loop {
         let mirror = describe(admin, name, false).await?;
         let now = clock.tick();
-        let state = state_of(&mirror)?;
         if is_done(&mirror) {
             // The promotion clears most of them.
             status::warn_of_notices(last_pending.as_ref().unwrap_or(&mirror));
-            return Ok(None);
+            return Ok(());
         }
-        if state == MirrorState::CuttingOver || mirror.is_cutting_over_part {
-            let is_final = |reason| {
-                matches!(reason, ProblemReason::SourceInUse | ProblemReason::PartitionStopped)
-            };
-            let is_late = now >= started + wait.unwrap_or_default();
-            match (
-                find_problem(&mirror, is_final),
-                find_problem(&mirror, |reason| !reason.is_wait()),
-            ) {
-                (Some(problem), _) if is_late => return Ok(Some(problem)),
-                (_, Some(problem)) if is_late && now >= healthy_at + PROBLEM_GRACE => {
-                    return Ok(Some(problem));
-                }
-                (_, Some(_)) => {}
-                (_, None) => healthy_at = now,
+        if !is_pending(&mirror) && state_of(&mirror)? != MirrorState::FailingOver {
+            return Err(Failure::new(format!("someone has changed its state to {}", mirror.state)));
+        }
+        let fault = find_problem(&mirror, |reason| !reason.is_wait());
+        if fault.is_none() {
+            healthy_at = now;
+        }
+        if is_pending(&mirror) && now >= started + wait.unwrap_or_default() {
+            check_hazards(&mirror)?;
+            let is_final =
+                |it| matches!(it, ProblemReason::SourceInUse | ProblemReason::PartitionStopped);
+            let lasting = fault.filter(|_| now >= healthy_at + PROBLEM_GRACE);
+            if let Some(problem) = find_problem(&mirror, is_final).or(lasting) {
+                return Err(Failure::new(problem));
             }
-        } else if state != MirrorState::FailingOver {
-            return Err(Failure::new(format!(
-                "someone has changed the mirror's state to {}",
-                state.name()
-            )));
         }
         progress.show(&mirror, now);
         last_pending = Some(mirror);
@@ -214,7 +231,27 @@ async fn watch(
     }
 }
 
-fn report(mirror: &DescribedMirror, format: Format) -> Result<(), Failure> {
+/// Prints the hazards that hold up a cut-over, and fails if there are any.
+fn check_hazards(mirror: &DescribedMirror) -> Result<(), Failure> {
+    let mut names = definition_of(mirror)?.accepted;
+    let accepted_count = names.len();
+    let waits = mirror.problems.iter().filter(|it| it.reason == ProblemReason::NotAccepted.name());
+    let hazard_of = |message: &str| ProblemReason::parse_hazard(message.split_once(':')?.0);
+    names.extend(waits.clone().filter_map(|it| hazard_of(&it.message)));
+    if names.len() == accepted_count {
+        return Ok(());
+    }
+    for problem in waits {
+        output::warning(output::printable(&problem.message));
+    }
+    let names = names.into_iter().map(ProblemReason::name);
+    Err(Failure::new("it would move a group, repeat work or leave records behind").hint(format!(
+        "follow the hints above, or add --accept {}",
+        Vec::from_iter(names).join(",")
+    )))
+}
+
+pub(super) fn report(mirror: &DescribedMirror, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return output::json(&status::to_json(mirror));
     }
@@ -259,7 +296,7 @@ fn preview_loss(mirror: &DescribedMirror) -> String {
     }
     if mirror.group_count > 0 && mirror.groups_age_ms >= 0 {
         output::note(format_args!(
-            "groups would repeat their last {} s",
+            "groups would repeat their last {} s, and queues also the finished jobs behind an unfinished one",
             mirror.groups_age_ms / 1000 + 1
         ));
     }
@@ -280,167 +317,31 @@ pub(super) async fn failover(args: &FailoverArgs) -> Result<(), Failure> {
     let name = &args.target.name;
     let admin = session::admin(&args.target.connect)?;
     let mirror = describe(&admin, name, false).await?;
-    if !args.yes && !state_of(&mirror)?.is_promoted() {
+    if !state_of(&mirror)?.is_promoted() {
         let loss = preview_loss(&mirror);
-        return Err(Failure::new(format!("nothing was changed; {loss}")).hint(
-            "add --yes to accept this loss, or use `klamm mirror cutover` if the source is up",
-        ));
+        if !args.yes {
+            return Err(Failure::new(format!("nothing was changed; {loss}")).hint(
+                "add --yes to accept this loss, or use `klamm mirror cutover` if the source is up",
+            ));
+        }
+        output::warning(loss);
     }
-    for problem in mirror
-        .problems
-        .iter()
-        .filter(|problem| problem.reason == ProblemReason::TopicNotMirrored.name())
-    {
-        output::warning(output::printable(&format!("left behind: {}", problem.message)));
-    }
-    set_state(&admin, name, MirrorState::FailedOver).await?;
+    let in_doubt = |failure: Failure| {
+        failure
+            .context("the failover may have begun, and then continues")
+            .hint("repeat this command to follow it; it cannot be withdrawn")
+    };
+    set_state(&admin, name, MirrorState::FailedOver).await.map_err(|error| {
+        match error.is_retriable() {
+            true => in_doubt(error.into()),
+            false => error.into(),
+        }
+    })?;
     if let Some(owner) =
         mirror.owner.as_deref().filter(|_| mirror.state != MirrorState::Detached.name())
     {
         output::note(output::printable(&format!("also set spec.state of {owner} to FailedOver")));
     }
-    watch(&admin, name, None, is_promoted).await?;
-    report(&describe(&admin, name, true).await?, args.output)
-}
-
-pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
-    let name = &args.target.name;
-    let admin = session::admin(&args.target.connect)?;
-    let mirror = describe(&admin, name, true).await?;
-    if let Some(owner) = mirror.owner.as_deref() {
-        return Err(Failure::new(format!("{owner} manages mirror {name}")).hint(
-            "set its state to CutOver and wait, delete it, and apply a Mirror with adoptExisting to the other Cluster",
-        ));
-    }
-    let spec = definition_of(&mirror)?;
-    let source = args.source.admin(&spec.bootstrap, &args.target.connect)?;
-    let reversed = reversed(args, &admin, with_all_topics(spec, &mirror)?).await?;
-    let cluster_id = source.describe_cluster().await.map_err(source_failure)?.cluster_id;
-    if mirror.source_cluster_id.as_deref() != Some(&cluster_id) {
-        return Err(Failure::new(format!(
-            "cluster {cluster_id} is not the one that mirror {name} has copied from"
-        )));
-    }
-    if !source.supports_mirrors().await.map_err(source_failure)? {
-        return Err(Failure::new(
-            "the source is not Klamm, or has not finalized a version with mirrors",
-        )
-        .hint("use `klamm mirror cutover` to move without a way back"));
-    }
-    if (reversed.acls || reversed.follow_log_start)
-        && !(admin.has_mirror_history().await?
-            && source.has_mirror_history().await.map_err(source_failure)?)
-    {
-        return Err(Failure::new("an older version cannot safely reverse a mirror that copies ACLs or follows the log start").hint("upgrade both clusters, and run `klamm cluster finalize` on each"));
-    }
-    warn_of_new_topics(&admin, &source, &reversed).await?;
-    // A paused mirror changes nothing, and shows that the source accepts the definition.
-    let existing = source.describe_mirrors(Some(name), false).await.map_err(source_failure)?.pop();
-    if existing.as_ref().is_some_and(|it| {
-        definition_of(it)
-            .is_ok_and(|it| (&it.topics, it.adopt_existing) != (&reversed.topics, true))
-    }) {
-        return Err(Failure::new(format!("the source has another mirror {name}"))
-            .hint("delete it there first"));
-    }
-    let change = MirrorChange {
-        spec: Some(&reversed),
-        state: Some(MirrorState::Paused),
-        ..MirrorChange::new(name, MirrorOperation::Apply)
-    };
-    source.alter_mirror(change).await.map_err(source_failure)?;
-    let promoted = match cut_over(&admin, name, None).await {
-        Ok(promoted) => promoted,
-        Err(failure) => {
-            let _ = source.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await;
-            return Err(failure);
-        }
-    };
-    report(&promoted, Format::Text)?;
-    set_state(&source, name, MirrorState::Mirroring).await.map_err(source_failure)?;
-    status::wait_until_caught_up(&source, name).await.map_err(|failure| {
-        Failure::new(format!(
-            "this cluster is writable, but the source does not follow it: {}",
-            failure.message()
-        ))
-        .hint("see `mirror status` there, fix the cause or run `mirror repair` there, and repeat this command")
-    })?;
-    admin.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await?;
-    output::line(format_args!(
-        "mirror {name} now runs in the former source, whose topics are read-only"
-    ))
-}
-
-/// Names the standby's own topics, and those that the source has deleted.
-async fn warn_of_new_topics(
-    admin: &Admin,
-    source: &Admin,
-    spec: &MirrorSpec,
-) -> Result<(), Failure> {
-    let selection = Selection::new(spec).map_err(Failure::new)?;
-    let there = source.cluster().metadata(None).await.map_err(source_failure)?;
-    for name in admin.cluster().metadata(None).await?.topics.keys() {
-        if selection.has_topic(name) && !there.topics.contains_key(name) {
-            output::warning(format_args!(
-                "topic {name} is only here; it is copied too, and becomes read-only here at the next reversal"
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Adds the mirror's topics that no longer match, which would otherwise be writable in both clusters.
-fn with_all_topics(mut spec: MirrorSpec, mirror: &DescribedMirror) -> Result<MirrorSpec, Failure> {
-    let unmatched = |spec: &MirrorSpec| -> Result<Vec<&str>, Failure> {
-        let selection = Selection::new(spec).map_err(Failure::new)?;
-        Ok(mirror
-            .topics
-            .iter()
-            .map(|topic| &*topic.name)
-            .filter(|name| !selection.has_topic(name))
-            .collect())
-    };
-    let included = MirrorSpec { exclude_topics: Vec::new(), ..spec.clone() };
-    let mut patterns: Vec<String> = Vec::new();
-    for name in unmatched(&included)?.iter().map(|name| name.replace('.', r"\.")) {
-        match patterns.last_mut().filter(|pattern| pattern.len() + name.len() < PATTERN_BYTES) {
-            Some(pattern) => pattern.extend(["|", &name]),
-            None => patterns.push(name),
-        }
-    }
-    spec.topics.extend(patterns);
-    for name in unmatched(&spec)? {
-        output::warning(format_args!(
-            "topic {name} is excluded, so both clusters will accept writes to it"
-        ));
-    }
-    Ok(spec)
-}
-
-async fn reversed(
-    args: &ReverseArgs,
-    admin: &Admin,
-    spec: MirrorSpec,
-) -> Result<MirrorSpec, Failure> {
-    if spec.schema_registry.is_some() && args.schema_registry.is_none() {
-        return Err(Failure::usage("the mirror copies schemas")
-            .hint("give this cluster's registry with --schema-registry"));
-    }
-    let mut bootstrap = args.address.clone();
-    if bootstrap.is_empty() && session::forwarded_bootstrap().is_some() {
-        return Err(Failure::usage("the source cannot reach this cluster through a port forward")
-            .hint("give a listener's address with --address; `kubectl klamm status` lists them"));
-    }
-    if bootstrap.is_empty() {
-        bootstrap = admin
-            .describe_cluster()
-            .await?
-            .brokers
-            .into_iter()
-            .map(|it| it.address)
-            .take(5)
-            .collect();
-    }
-    let (credentials, schema_registry) = (args.credentials.clone(), args.schema_registry.clone());
-    Ok(MirrorSpec { bootstrap, credentials, schema_registry, adopt_existing: true, ..spec })
+    watch(&admin, name, None, is_promoted).await.map_err(in_doubt)?;
+    report(&describe_promoted(&admin, name).await?, args.output)
 }

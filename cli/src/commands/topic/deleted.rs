@@ -97,7 +97,7 @@ pub(super) struct UndeleteArgs {
     /// Bring it back under another name
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
-    /// If a topic has the name, delete that one. It is kept too. Stop its clients first
+    /// If a topic has the name, delete that one. It is kept too. Refused while groups read it
     #[arg(long)]
     swap: bool,
     /// A setting that changes before retention resumes, for example retention.ms=-1; may be repeated
@@ -125,18 +125,35 @@ pub(super) fn undelete(args: &UndeleteArgs) -> Result<(), Failure> {
         let name = args.new_name.clone().unwrap_or_else(|| topic.name.to_string());
         engine::metadata::check_topic_name(&name).map_err(Failure::usage)?;
         let successor = admin.topics(None).await?.topics.remove(&name);
-        if successor.is_some() && !args.swap {
-            return Err(Failure::new(format!("a topic {name} exists"))
-                .hint("add --swap to delete and keep that one, or --as NEW to have both"));
+        let mut hidden = String::new();
+        if let Some(successor) = &successor {
+            let newer = admin.preview_swap(&name).await?;
+            let bound = if newer.offline_partitions > 0 { "at least " } else { "" };
+            hidden = format!(
+                "the newer {name} (id {}), with {bound}{} records",
+                successor.id, newer.records
+            );
+            if !args.swap {
+                return Err(Failure::new(format!("a topic {name} exists; a swap would hide {hidden}")).hint(
+                    "add --as NEW to have both, or stop its clients and add --swap to delete and keep that one",
+                ));
+            }
+            admin.check_swap(&name).await?;
         }
         let contents = preview(&admin, args, topic, &name, &settings).await?;
         if args.dry_run {
+            if successor.is_some() {
+                output::line(format_args!("would delete and keep {hidden}"))?;
+            }
             return output::line(format_args!("{name} would be undeleted: {contents}"));
         }
         admin.undelete_topic(topic.topic_id, &name, args.swap, &settings).await?;
         if let Some(successor) = successor {
-            output::line(format_args!("deleted and kept the newer {name} (id {})", successor.id))?;
-            output::note("restart the producers and consumers that have used it");
+            output::line(format_args!("deleted and kept {hidden}"))?;
+            output::note(format_args!(
+                "restart the clients that have used it; until it is purged, `klamm topic undelete {name} --id={} --as NEW` brings it back",
+                successor.id
+            ));
         }
         output::line(format_args!("undeleted {name}: {contents}"))
     })

@@ -101,6 +101,10 @@ settings! {
         /// bring it back. 0 erases it at once. A change applies to later deletions.
         deleted_topic_retention_ms: i64 =
             row("klamm.deleted.topic.retention.ms", Kind::Long, "0").valid(Validator::AtLeast(0)).cluster_wide();
+        /// Whether the name of a deleted topic that is still kept is safe from `auto.create.topics.enable`,
+        /// so that running clients cannot get in the way of an undelete. Creating it explicitly still works.
+        deleted_topic_reserve_name: bool =
+            row("klamm.deleted.topic.reserve.name", Kind::Boolean, "false").cluster_wide();
         /// The maximum number of partitions in the cluster.
         max_partitions: i32 =
             row("klamm.max.partitions", Kind::Int, "200000").valid(Validator::AtLeast(1)).cluster_wide();

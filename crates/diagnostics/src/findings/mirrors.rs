@@ -31,6 +31,12 @@ fn problems(mirror: &MirrorFacts) -> impl Iterator<Item = Finding> {
                     "mirror-shorter-retention",
                     "remove the topic's own setting, unless it is intended",
                 ),
+                Some(ProblemReason::WeakerSettings) => {
+                    (Urgency::Sometime, "mirror-weaker-settings", "set them here too")
+                }
+                Some(ProblemReason::NotAccepted) => {
+                    (Urgency::Soon, "mirror-not-accepted", "end it, or accept it")
+                }
                 Some(it) if it.is_notice() || it.is_wait() => return None,
                 Some(ProblemReason::LateWrites) => (
                     Urgency::Now,

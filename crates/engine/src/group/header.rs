@@ -19,6 +19,8 @@ pub(super) struct GroupHeader {
     /// The value of `Groups::cluster_version` when the group's offsets were last checked for log
     /// truncations.
     pub(super) checked_version: u64,
+    /// Whether its members were loaded from the log, and none has been heard from since.
+    pub(super) is_silent: bool,
     /// No timer of the group expires before this time.
     pub(super) wake: Option<Duration>,
     /// Member ids that a JoinGroup has returned and that have not joined yet (KIP-394), with their deadlines.

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use wire::mirror::Drift;
+
 use super::offsets::{CommittedOffset, truncation_epoch};
 use super::records::GroupRecord;
 use super::{GroupError, Groups, OffsetToCommit, StepOutput};
@@ -24,6 +26,8 @@ pub struct ImportRequest {
 pub struct ImportReply {
     /// Whether a topic was left out because the group reads it, or has committed it, on this cluster.
     pub is_local: bool,
+    /// How far its offsets in those topics are from the source's.
+    pub drift: Drift,
     /// Whether an offset has to be sent again, after an open transaction has ended.
     pub is_pending: bool,
 }
@@ -46,7 +50,8 @@ impl Groups {
         };
         let committed = stored.iter().filter(|(it, offset)| is_committed_here(&it.topic, offset));
         let committed: BTreeSet<&str> = committed.map(|(it, _)| &*it.topic).collect();
-        let active = self.groups.get(id).filter(|it| it.member_count() > 0);
+        let active =
+            self.groups.get(id).filter(|it| it.member_count() > 0 && !it.header().is_silent);
         // An unchanged offset is written again before it can expire.
         let refresh_ms =
             i64::try_from(self.config.offsets_retention.as_millis() / 4).unwrap_or(i64::MAX);
@@ -57,6 +62,9 @@ impl Groups {
                 || active.is_some_and(|it| it.reads(&partition.topic))
             {
                 reply.is_local = true;
+                if !request.only_if_missing.contains(partition) {
+                    reply.drift.add(stored.get(partition).map_or(0, |it| it.offset), offset.offset);
+                }
                 continue;
             }
             if self.offsets.pending.contains(id, partition) {

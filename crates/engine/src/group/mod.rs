@@ -219,7 +219,10 @@ impl Groups {
         let mut records = Vec::new();
         let mut replies = Vec::new();
         for id in ids {
-            let (_, output) = self.with_group(&id, now, |group, output| group.start_timers(output));
+            let (_, output) = self.with_group(&id, now, |group, output| {
+                group.header_mut().is_silent = true;
+                group.start_timers(output);
+            });
             records.extend(output.0);
             replies.extend(output.1);
         }
@@ -233,6 +236,9 @@ impl Groups {
             self.reject_if_over_budget(&request).or_else(|| self.reject_if_occupied(&request))
         {
             return self.finish(Vec::new(), vec![(token, reply)]);
+        }
+        if let Some(group) = request.sender_group().and_then(|id| self.groups.get_mut(id)) {
+            group.header_mut().is_silent = false;
         }
         let (mut records, mut replies) = self.apply_truncations(&request, now);
         let (reply, output) = match request {
@@ -288,6 +294,7 @@ impl Groups {
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> Result<(), GroupError> {
         self.check_group(&request.group).map_err(to_member_error)?;
         let (result, _) = self.mutate_group(&request.group, now, |group, step| {
+            group.header_mut().is_silent = false;
             group.classic_heartbeat(request, step)
         });
         if result.is_ok() && self.has_outdated_members(&request.group, now) {

@@ -34,6 +34,19 @@ pub enum Request {
     Import(super::ImportRequest),
 }
 
+impl Request {
+    /// Returns the group, if the request is one that its running members send.
+    pub(super) fn sender_group(&self) -> Option<&str> {
+        match self {
+            Self::ConsumerHeartbeat(it, _) => Some(&it.group_id),
+            Self::StreamsHeartbeat(it, _) => Some(&it.group_id),
+            Self::Join(it) => Some(&it.group),
+            Self::Commit(it) => Some(&it.group),
+            _ => None,
+        }
+    }
+}
+
 /// A JoinGroup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRequest {

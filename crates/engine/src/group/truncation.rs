@@ -13,16 +13,9 @@ use super::{Groups, Request, StepOutput};
 use crate::{Now, TopicPartition};
 
 impl Groups {
-    /// Applies new log truncations to the request's group, if the request is a JoinGroup, an
-    /// OffsetCommit, or a consumer or streams heartbeat.
+    /// Applies new log truncations to the group of the request's sender.
     pub(super) fn apply_truncations(&mut self, request: &Request, now: Now) -> StepOutput {
-        let id: &str = match request {
-            Request::ConsumerHeartbeat(it, _) => &it.group_id,
-            Request::StreamsHeartbeat(it, _) => &it.group_id,
-            Request::Join(it) => &it.group,
-            Request::Commit(it) => &it.group,
-            _ => return StepOutput::default(),
-        };
+        let Some(id) = request.sender_group() else { return StepOutput::default() };
         let group =
             self.groups.get(id).filter(|it| it.header().checked_version != self.cluster_version);
         match group.map(|it| Arc::clone(it.id())) {

@@ -109,7 +109,7 @@ fn older_broker_can_register_until_the_level_is_finalized() {
 fn level_changes_only_in_the_requested_direction() {
     for kind in UPDATE_TYPES {
         let mut cluster = Cluster::with_brokers(1);
-        let highest = crate::metadata::features::LEVEL_INTENT;
+        let highest = crate::metadata::features::LEVEL_HAZARDS;
         assert_eq!(cluster.update(highest, kind), Ok(()), "the level is already finalized");
         let supported = FeatureProblem::Controller(1..=highest);
         for level in [i16::MIN, -1, 0, highest + 1, i16::MAX] {

@@ -64,6 +64,8 @@ const QUEUE_SETTINGS: &str = "klamm.share.";
 pub(super) const LEVEL_DEGRADED_BROKERS: i16 = 10;
 /// Adds [`Record::Scaling`], the memory in [`Record::Owner`], and the group setting [`ResetTokens::KEY`].
 pub(super) const LEVEL_INTENT: i16 = 11;
+/// Adds the accepted hazards to [`Record::Mirror`].
+pub(super) const LEVEL_HAZARDS: i16 = 12;
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +78,7 @@ pub struct Feature {
 
 /// All features that this build supports.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_INTENT },
+    Feature { name: METADATA_VERSION, levels: LEVEL_INITIAL..=LEVEL_HAZARDS },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
@@ -137,6 +139,11 @@ impl Image {
     /// Returns the finalized level of [`METADATA_VERSION`].
     pub fn metadata_version(&self) -> i16 {
         self.feature(METADATA_VERSION).unwrap_or(LEVEL_INITIAL)
+    }
+
+    /// Whether hazards hold up a cut-over. They do only once an acceptance can be stored.
+    pub fn has_mirror_hazards(&self) -> bool {
+        self.require_level(LEVEL_HAZARDS).is_ok()
     }
 
     /// Whether transactions may start. Builds without them would misread their records.

@@ -13,9 +13,9 @@ use crate::security::SecurityRecord;
 use crate::tier::ManifestPointer;
 
 use super::features::{
-    LEVEL_ADDED_RESOURCES, LEVEL_DEGRADED_BROKERS, LEVEL_INITIAL, LEVEL_INTENT, LEVEL_MAINTENANCE,
-    LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LEVEL_PROTECTION, LEVEL_SECURITY, LEVEL_TIERED_STORAGE,
-    LEVEL_UNCLEAN_RECOVERY,
+    LEVEL_ADDED_RESOURCES, LEVEL_DEGRADED_BROKERS, LEVEL_HAZARDS, LEVEL_INITIAL, LEVEL_INTENT,
+    LEVEL_MAINTENANCE, LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LEVEL_PROTECTION, LEVEL_SECURITY,
+    LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
 };
 use super::image::{
     Broker, Degradation, Drain, FormerMirror, Lease, LinkHistory, Mirror, MirrorHistory,
@@ -234,6 +234,7 @@ impl Record {
             Self::Scaling { .. } => LEVEL_INTENT,
             Self::Owner { ownership: Some(it), .. } if it.memory.is_some() => LEVEL_INTENT,
             Self::RenameTopic { .. } | Self::Owner { .. } => LEVEL_PROTECTION,
+            Self::Mirror { mirror: Some(it), .. } if !it.spec.accepted.is_empty() => LEVEL_HAZARDS,
             Self::FormerMirror { .. } => LEVEL_MIRROR_HISTORY,
             Self::Mirror { mirror: Some(mirror), .. }
                 if mirror.history != MirrorHistory::default() =>

@@ -96,13 +96,14 @@ impl<'a> SecurityControl<'a> {
         })
     }
 
-    /// Deletes the ACLs that each filter selects, and returns them.
+    /// Deletes the ACLs that each filter selects, and returns them. Their copies in deleted topics allow nothing from then on.
     pub fn delete_acls(
         &self,
         filters: Vec<Option<AclFilter>>,
     ) -> Decision<SecurityResults<Vec<Arc<Acl>>>> {
         let (acls, mut examined) = (&self.image.security().acls, 0);
-        self.process_items(filters, |filter, records| {
+        let mut applied = Vec::new();
+        let mut decision = self.process_items(filters, |filter, records| {
             let filter = filter.ok_or(UNKNOWN_CODE)?;
             check_limit(examined, MAX_ACLS_EXAMINED, "examined ACLs per request")?;
             let candidates: Vec<&Arc<Acl>> =
@@ -124,8 +125,11 @@ impl<'a> SecurityControl<'a> {
                 "changes per request",
             )?;
             records.extend(selected.iter().map(|acl| SecurityRecord::Acl(Arc::clone(acl), false)));
+            applied.push(filter);
             Ok(selected)
-        })
+        });
+        decision.records.extend(self.image.revoked_copies(&applied));
+        decision
     }
 
     /// Sets and deletes credentials.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use wire::mirror::{MirrorSpec, Problem, ProblemReason, StopReason};
+use wire::mirror::{Drift, MirrorSpec, Problem, ProblemReason, StopReason};
 
 use crate::{Offset, TopicPartition};
 
@@ -28,6 +28,8 @@ pub enum Area {
     Acls,
     /// Subjects of the schema registry.
     Schemas,
+    /// The groups that read mirrored topics, and do not match. They are only named.
+    OtherGroups,
 }
 
 impl Area {
@@ -38,6 +40,7 @@ impl Area {
             (Self::GroupSettings, !spec.groups.is_empty()),
             (Self::Acls, spec.acls),
             (Self::Schemas, spec.schema_registry.is_some()),
+            (Self::OtherGroups, true),
         ];
         areas.into_iter().filter_map(|(area, is_copied)| is_copied.then_some(area))
     }
@@ -48,6 +51,7 @@ impl Area {
             Self::GroupSettings => "group settings",
             Self::Acls => "ACLs",
             Self::Schemas => "schemas",
+            Self::OtherGroups => "other groups",
         }
     }
 }
@@ -168,6 +172,8 @@ pub struct GroupEvidence {
     pub has_members: bool,
     /// How many jobs after its positions a share group has finished.
     pub finished_jobs: i64,
+    /// How far its own offsets on this cluster are from its positions.
+    pub drift: Drift,
     /// Where it writes dead letters on this cluster.
     pub dead_letter_topic: Option<String>,
     /// Its offsets in mirrored partitions, or `None` if they could not be read.
@@ -230,26 +236,6 @@ pub(super) fn partition_faults<'a>(
     by_cause.into_iter().map(describe).collect()
 }
 
-impl Progress {
-    /// Describes the records that a group has yet to read in a partition, and that were deleted only here.
-    pub(super) fn unread_records(
-        &self,
-        id: &str,
-        name: &TopicPartition,
-        position: Offset,
-    ) -> Option<String> {
-        let PartitionEvidence { source: SourceLog::Read { start, .. }, copy: CopyLog::Led(copy) } =
-            self.partitions.get(name)?
-        else {
-            return None;
-        };
-        let first = position.max(*start);
-        (first < copy.start).then(|| {
-            format!("group {id} has not read offsets {first} to {} of {name}, which only the source has; hint: let it catch up or reset it there, or copy the partition again with `klamm mirror repair`", copy.start - 1)
-        })
-    }
-}
-
 impl Inventory {
     /// Lists everything that is known to be wrong.
     pub fn problems(&self) -> Vec<Problem> {
@@ -262,21 +248,13 @@ impl Inventory {
             problems.extend(partition_faults(progress.partitions.iter()));
             problems.extend(progress.groups.values().filter_map(|group| group.problem.clone()));
             for (id, group) in &progress.groups {
-                let unread =
-                    group.offsets.iter().flatten().find_map(|(name, offset)| {
-                        progress.unread_records(id, name, offset.position)
-                    });
-                problems
-                    .extend(unread.map(|text| Problem::new(ProblemReason::UnreadRecords, text)));
-                if group.finished_jobs > 0 && !group.has_members {
-                    let text = format!(
-                        "queue {id} repeats {} finished job(s) here, which follow an unfinished one; hint: to avoid that, drain it in the source first",
-                        group.finished_jobs
-                    );
-                    problems.push(Problem::new(ProblemReason::JobsRepeat, text));
-                }
+                let mut hazards = progress.hazards_of_group(id, group);
+                // Workers nearly always have finished jobs behind a running one.
+                hazards.retain(|it| it.reason != ProblemReason::JobsRepeat || !group.has_members);
+                problems.extend(hazards);
             }
         }
+        problems.extend(self.hazards_of_topics(|_| true));
         problems
     }
 
@@ -311,10 +289,11 @@ impl Inventory {
 
     /// Whether the last pass over the topics found that this one cannot be mirrored.
     pub fn is_refused(&self, topic: &str) -> bool {
-        let problems = self.passes.get(&Area::Topics).and_then(|pass| pass.items.get(topic));
-        problems
-            .into_iter()
-            .flatten()
-            .any(|problem| problem.reason == ProblemReason::TopicNotMirrored)
+        self.has_problem(Area::Topics, topic, ProblemReason::TopicNotMirrored)
+    }
+
+    pub(super) fn has_problem(&self, area: Area, item: &str, reason: ProblemReason) -> bool {
+        let problems = self.passes.get(&area).and_then(|pass| pass.items.get(item));
+        problems.into_iter().flatten().any(|problem| problem.reason == reason)
     }
 }

@@ -4,6 +4,7 @@
 
 mod compare;
 mod copy;
+mod hazards;
 mod inventory;
 mod keys;
 mod lag;
@@ -24,8 +25,9 @@ pub use lag::{CatchUpEstimate, PartitionLag};
 pub use offsets::{Dependency, HeldOffsets};
 pub use recount::{RecordCount, Recount};
 pub(crate) use selection::{ANYONE, allows_producing};
-pub use selection::{NameKind, Selection, check_spec};
+pub use selection::{NameKind, Selection, check_spec, is_repartition_topic};
 pub use settings::{
     COPIED_SETTINGS, SourceCompaction, copied_settings, is_same_value, unread_settings,
+    weaker_settings,
 };
 pub use verdict::{CutOverScope, Verdict, decide_cut_over};

@@ -71,9 +71,12 @@ impl Selection {
             && !matches_any(&self.exclude_topics, name)
     }
 
-    /// Whether a group's offsets are copied.
+    /// Whether a group's offsets are copied. A redrive's progress follows its dead-letter topic.
     pub fn has_group(&self, id: &str) -> bool {
-        self.spec.is_in_scope(id) && matches_any(&self.groups, id)
+        match wire::queue::redriven_topic(id) {
+            Some(topic) => self.has_topic(topic),
+            None => self.spec.is_in_scope(id) && matches_any(&self.groups, id),
+        }
     }
 
     fn has(&self, kind: NameKind, name: &str) -> bool {
@@ -216,6 +219,14 @@ impl Selection {
         copied.extend(transactional.cloned());
         copied
     }
+}
+
+/// Whether Kafka Streams names a topic so, and deletes its records as soon as it has read them.
+pub fn is_repartition_topic(name: &str) -> bool {
+    const SUFFIXES: [&str; 3] =
+        ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+        || (name.contains("-KTABLE-FK-JOIN-SUBSCRIPTION-") && name.ends_with("-topic"))
 }
 
 /// Whether an ACL lets someone write to a topic.

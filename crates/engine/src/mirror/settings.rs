@@ -1,6 +1,6 @@
 //! The topic settings that a mirror copies, and how other products spell their values.
 
-use config::Properties;
+use config::{Durability, Properties, TopicConfig};
 use wire::mirror::{Problem, ProblemReason, SourceSettings};
 
 /// The topic settings that follow the source. The others describe its brokers and disks.
@@ -117,6 +117,41 @@ pub fn unread_settings(
     Some(Problem::new(ProblemReason::SettingsNotCopied, cause))
 }
 
+/// Returns the source's values of the settings that guard or bound its topic more than `here` does. They describe a
+/// cluster's brokers and disks, so they do not follow.
+pub fn weaker_settings(source: &Properties, here: &TopicConfig, replicas: usize) -> Properties {
+    let is_tiered = source.get("remote.storage.enable").is_some_and(|it| it == "true");
+    let is_weaker = |key: &str, value: &str| {
+        let is_above =
+            |limit: i64| value.parse().is_ok_and(|it: i64| it >= 0 && (limit < 0 || limit > it));
+        match key {
+            "remote.storage.enable" => is_tiered && !here.remote_storage_enable,
+            "local.retention.bytes" => is_tiered && is_above(here.local_retention_bytes),
+            "local.retention.ms" => is_tiered && is_above(here.local_retention_ms),
+            "klamm.deletion.protection" => value == "true" && !here.deletion_protection,
+            "klamm.durability" => {
+                value == "fsync" && here.durability(replicas) != Durability::Fsync
+            }
+            "klamm.schema.key.validation" => {
+                value != "none" && here.schema_key_validation == "none"
+            }
+            "klamm.schema.value.validation" => {
+                value != "none" && here.schema_value_validation == "none"
+            }
+            "max.decompressed.message.bytes" => {
+                is_above(here.max_decompressed_message_bytes.into())
+            }
+            "min.insync.replicas" => value.parse().is_ok_and(|it: i32| {
+                it > here.min_insync_replicas && usize::try_from(it).is_ok_and(|it| it <= replicas)
+            }),
+            _ => false,
+        }
+    };
+    let mut weaker = source.clone();
+    weaker.retain(|key, value| is_weaker(key, value));
+    weaker
+}
+
 /// Whether two texts are the same value of a topic setting.
 pub fn is_same_value(key: &str, one: &str, other: &str) -> bool {
     one == other
@@ -127,6 +162,32 @@ pub fn is_same_value(key: &str, one: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_what_guards_or_bounds_the_source_more_is_weaker_here() {
+        let settings = config::Settings::resolve(Properties::new()).unwrap();
+        let parse = |text: &str| config::properties::parse(&text.replace(' ', "\n")).unwrap();
+        // The source's settings, this cluster's, and whether the first one is named.
+        for (source, here, is_named) in [
+            ("remote.storage.enable=true", "", true),
+            ("remote.storage.enable=false", "remote.storage.enable=true", false),
+            ("local.retention.ms=5 remote.storage.enable=true", "local.retention.ms=6", true),
+            ("local.retention.ms=5 remote.storage.enable=true", "local.retention.ms=5", false),
+            ("local.retention.ms=-2 remote.storage.enable=true", "", false),
+            ("local.retention.bytes=5", "", false),
+            ("klamm.deletion.protection=true", "", true),
+            ("klamm.durability=fsync", "", true),
+            ("klamm.schema.value.validation=id", "", true),
+            ("klamm.schema.key.validation=none", "", false),
+            ("min.insync.replicas=3", "min.insync.replicas=2", true),
+            ("min.insync.replicas=4", "", false),
+            ("retention.ms=5", "", false),
+        ] {
+            let weaker = weaker_settings(&parse(source), &settings.topic_lenient(&parse(here)), 3);
+            let (key, _) = source.split_once('=').unwrap();
+            assert_eq!(weaker.contains_key(key), is_named, "{source} and {here}");
+        }
+    }
 
     #[test]
     fn other_products_values_keep_their_meaning() {

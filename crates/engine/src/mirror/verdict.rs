@@ -1,4 +1,5 @@
-//! Decides whether to cut over. It cannot be undone, so anything without evidence means waiting.
+//! Decides whether to cut over. It cannot be undone, so anything without evidence means waiting, and so does
+//! a hazard that was not accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,6 +23,8 @@ pub struct CutOverScope<'a> {
     pub spec: &'a MirrorSpec,
     /// The chosen topics and groups, or `None` for all.
     pub part: Option<&'a Selection>,
+    /// The hazards that do not hold it up.
+    pub accepted: &'a [ProblemReason],
     /// The topics that were cut over earlier.
     pub promoted_topics: &'a [&'a str],
     /// The groups that were cut over earlier, or whose topics were.
@@ -35,6 +38,13 @@ impl CutOverScope<'_> {
 
     fn has_group(&self, id: &str) -> bool {
         self.part.is_none_or(|part| part.has_group(id))
+    }
+
+    /// Whether the group is chosen, or may read a chosen topic.
+    fn affects(&self, id: &str, group: &GroupEvidence) -> bool {
+        let offsets = group.offsets.as_ref();
+        self.has_group(id)
+            || offsets.is_none_or(|offsets| offsets.keys().any(|name| self.has_topic(&name.topic)))
     }
 }
 
@@ -76,17 +86,26 @@ pub fn decide_cut_over(inventory: &Inventory, scope: &CutOverScope<'_>) -> Verdi
             Err(obstacle) => review.obstacles.push(obstacle),
         }
     }
-    for (id, group) in &progress.groups {
+    for (id, group) in progress.groups.iter().filter(|(id, it)| scope.affects(id, it)) {
         if let Err(obstacle) = review.check_group(id, group) {
             review.obstacles.push(obstacle);
         }
+        review.obstacles.extend(progress.hazards_of_group(id, group));
     }
+    review.obstacles.extend(inventory.hazards_of_topics(|name| scope.has_topic(name)));
     for area in Area::of(scope.spec) {
         review.check_pass(inventory, area);
     }
-    review.obstacles.retain(|problem| !problem.reason.is_notice());
-    if !review.obstacles.is_empty() {
-        return Verdict::Wait(review.obstacles);
+    let (notices, mut obstacles): (Vec<_>, Vec<_>) =
+        review.obstacles.into_iter().partition(|problem| problem.reason.is_notice());
+    // The counts are final only once nothing else changes.
+    if obstacles.is_empty() {
+        let hazards = notices.iter().filter(|it| it.reason.is_hazard());
+        obstacles
+            .extend(hazards.filter(|it| !scope.accepted.contains(&it.reason)).map(not_accepted));
+    }
+    if !obstacles.is_empty() {
+        return Verdict::Wait(obstacles);
     }
     assert_eq!(ends.len(), partitions().count(), "every partition has an end or an obstacle");
     let known =
@@ -106,6 +125,11 @@ pub fn decide_cut_over(inventory: &Inventory, scope: &CutOverScope<'_>) -> Verdi
 
 fn catching_up(message: impl std::fmt::Display) -> Problem {
     Problem::new(ProblemReason::CatchingUp, message)
+}
+
+fn not_accepted(hazard: &Problem) -> Problem {
+    let Problem { reason, message } = hazard;
+    Problem::new(ProblemReason::NotAccepted, format_args!("{}: {message}", reason.name()))
 }
 
 fn in_use(message: String) -> Problem {
@@ -221,18 +245,7 @@ impl Review<'_> {
         }
     }
 
-    /// Whether the group is chosen, or may read a chosen topic.
-    fn is_affected(&self, id: &str, group: &GroupEvidence) -> bool {
-        let offsets = group.offsets.as_ref();
-        self.scope.has_group(id)
-            || offsets
-                .is_none_or(|offsets| offsets.keys().any(|name| self.scope.has_topic(&name.topic)))
-    }
-
     fn check_group(&mut self, id: &str, group: &GroupEvidence) -> Result<(), Problem> {
-        if !self.is_affected(id, group) {
-            return Ok(());
-        }
         if let Some(problem) = group.problem.as_ref().filter(|problem| !problem.reason.is_notice())
         {
             return Err(problem.clone());
@@ -242,7 +255,9 @@ impl Review<'_> {
         };
         self.check_dead_letter_topic(id, group)?;
         let still_reading = || {
-            in_use(format!("group {id} is still reading in the source; hint: stop its consumers"))
+            in_use(format!(
+                "group {id} is still reading in the source; hint: stop its consumers; Kafka Streams stays in its group for 45 seconds after that"
+            ))
         };
         let is_chosen = self.scope.has_group(id);
         for (name, offset) in offsets {
@@ -266,12 +281,6 @@ impl Review<'_> {
             // A topic that stays in the source can get more records.
             if group.has_members && (offset.position < end.offset || !is_final) {
                 return Err(still_reading());
-            }
-            // A former primary may have deleted what its own consumers had read.
-            if self.scope.spec.adopt_existing
-                && let Some(message) = self.progress.unread_records(id, name, offset.position)
-            {
-                return Err(Problem { reason: ProblemReason::GroupsNotCopied, message });
             }
             if offset.has_pending_dead_letters {
                 return Err(in_use(format!(
@@ -325,10 +334,10 @@ impl Review<'_> {
             let is_relevant = match area {
                 Area::Topics => self.scope.has_topic(name),
                 Area::GroupSettings => match self.progress.groups.get(name) {
-                    Some(group) => self.is_affected(name, group),
+                    Some(group) => self.scope.affects(name, group),
                     None => self.scope.has_group(name),
                 },
-                Area::Acls | Area::Schemas => true,
+                Area::Acls | Area::Schemas | Area::OtherGroups => true,
             };
             if is_relevant {
                 self.obstacles.extend(problems.iter().cloned());

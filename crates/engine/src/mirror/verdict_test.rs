@@ -1,7 +1,7 @@
 //! Each reason for which a cut-over waits, starting from an inventory that has none.
 
 use ProblemReason::{
-    AclsNotCopied, CatchingUp, GroupsNotCopied, PartitionFailing, PartitionStopped,
+    AclsNotCopied, CatchingUp, GroupsNotCopied, NotAccepted, PartitionFailing, PartitionStopped,
     SchemasNotCopied, SettingsNotCopied, SourceInUse, SourceUnavailable, TopicNotMirrored,
 };
 use wire::mirror::StopReason;
@@ -99,6 +99,14 @@ impl Inventory {
 
     /// The reasons to wait with these topic and group patterns, or with everything.
     fn reasons(&self, part: Option<(&[&str], &[&str])>) -> Vec<ProblemReason> {
+        self.obstacles(part, &[]).iter().map(|it| it.reason).collect()
+    }
+
+    fn obstacles(
+        &self,
+        part: Option<(&[&str], &[&str])>,
+        accepted: &[ProblemReason],
+    ) -> Vec<Problem> {
         let owned = |patterns: &[&str]| patterns.iter().map(|it| (*it).to_owned()).collect();
         let part = part.map(|(topics, groups)| {
             Selection::new(&MirrorSpec { topics: owned(topics), groups: owned(groups), ..spec() })
@@ -107,11 +115,12 @@ impl Inventory {
         let scope = CutOverScope {
             spec: &spec(),
             part: part.as_ref(),
+            accepted,
             promoted_topics: &["done"],
             moved_groups: &[],
         };
         match decide_cut_over(self, &scope) {
-            Verdict::Wait(problems) => problems.iter().map(|it| it.reason).collect(),
+            Verdict::Wait(problems) => problems,
             Verdict::Promote { .. } => Vec::new(),
         }
     }
@@ -157,10 +166,6 @@ waits! {
         it.offset().position = 6;
     };
     waits_for_the_end_that_a_group_reads: CatchingUp if |it| drop(it.reading().partitions.remove(&name("t")));
-    waits_for_unread_records_that_were_deleted_here: GroupsNotCopied if |it| {
-        it.offset().position = 1;
-        it.offset().stored = Some(1);
-    };
     waits_for_dead_letters: SourceInUse if |it| it.offset().has_pending_dead_letters = true;
     waits_until_offsets_are_stored: CatchingUp if |it| it.offset().stored = Some(6);
     waits_for_a_topic_without_a_result: CatchingUp if |it| drop(it.pass(Area::Topics).items.remove("u"));
@@ -181,6 +186,41 @@ fn waits_for_each_pass_that_is_missing_or_older_than_the_last_write() {
         assert_eq!(inventory.reasons(None), [CatchingUp], "{area:?}");
         assert_eq!(inventory.unexamined(&spec()), [area.name()]);
     }
+}
+
+#[test]
+fn each_hazard_waits_with_its_count_until_it_is_accepted_by_name() {
+    type Change = fn(&mut Inventory);
+    let cases: [(Change, &str); 5] = [
+        (|it| it.group().drift.add(1, 7), "would repeat 6 and skip 0"),
+        (|it| it.fail(Area::OtherGroups, "h", ProblemReason::GroupNotMirrored), "cause"),
+        (|it| it.group().finished_jobs = 999, "would repeat 999"),
+        (|it| it.fail(Area::Topics, "t", ProblemReason::ShorterRetention), "lacks 2 older"),
+        (|it| (it.offset().position, it.offset().stored) = (1, Some(1)), "would skip 1"),
+    ];
+    for (hazard, (change, text)) in ProblemReason::HAZARDS.into_iter().zip(cases) {
+        let mut inventory = Inventory::complete();
+        change(&mut inventory);
+        let others = Vec::from_iter(ProblemReason::HAZARDS.into_iter().filter(|it| *it != hazard));
+        let [Problem { reason: NotAccepted, message }] = &inventory.obstacles(None, &others)[..]
+        else {
+            panic!("{hazard:?} does not wait");
+        };
+        assert!(message.starts_with(hazard.name()) && message.contains(text), "{message}");
+        assert!(inventory.problems().iter().any(|it| it.reason == hazard));
+        assert_eq!(inventory.obstacles(None, &[hazard]), []);
+        inventory.source(BUSY, Some(7));
+        assert_eq!(inventory.reasons(None), [SourceInUse], "its count may still change");
+    }
+}
+
+#[test]
+fn a_part_ignores_the_hazards_of_the_rest() {
+    let mut inventory = Inventory::complete();
+    inventory.group().finished_jobs = 1;
+    inventory.fail(Area::Topics, "t", ProblemReason::ShorterRetention);
+    assert_eq!(inventory.reasons(Some((&["u"], &[]))), []);
+    assert_eq!(inventory.reasons(Some((&["t"], &[]))), [NotAccepted; 2]);
 }
 
 #[test]

@@ -55,7 +55,8 @@ impl Destination {
         let mut settings =
             match admin.describe_configs(&ConfigResource::Topic(name.into()), false).await {
                 Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-                    BTreeMap::new()
+                    // These have the cleanup policy, unless the brokers are older than 0.4.0.
+                    admin.encoding_settings(name).await.unwrap_or_default()
                 }
                 settings => settings?,
             };

@@ -68,6 +68,9 @@ tags! {
     /// The request with which the follower downloads each of those ranges.
     Downloads = 10_001 in fetch::response::PartitionData;
 
+    /// A group's [`Drift`](crate::mirror::Drift).
+    Drift = 10_000 in sync_mirror::response::ImportResult;
+
     /// The ID of the topic that gets the marker.
     MarkerTopicId = 10_000 in write_txn_markers::request::WritableTxnMarkerTopic;
     /// Empty. The marker is for a topic that had this name earlier.

@@ -88,7 +88,7 @@ fn older_build_can_register_only_while_its_level_is_finalized() {
             let broker = described.brokers.iter().find(|it| it.broker_id == id);
             broker.map(|it| (it.features[0].min_level, it.features[0].max_level))
         };
-        assert_eq!((levels(leader), levels(9)), (Some((1, 11)), Some((1, 1))));
+        assert_eq!((levels(leader), levels(9)), (Some((1, 12)), Some((1, 1))));
         let unregister = UnregisterBrokerRequest { broker_id: 9, ..Default::default() };
         assert_eq!(send_to(cluster, other, unregister).await.error_code, 0);
         assert_eq!(finalize(cluster, other, 2, 1).await, 0);

@@ -138,14 +138,14 @@ impl Verification<'_> {
     /// Adds what only the brokers know: that the lag is no ordinary lag, or that records will expire sooner.
     fn add_status(&self, mirror: &DescribedMirror, findings: &mut Findings) {
         use ProblemReason::{
-            GroupRunsHere, JobsRepeat, PartitionFailing, ShorterRetention, SourceUnavailable,
-            TopicNotMirrored, UnreadRecords, WrongSource,
+            GroupRunsHere, PartitionFailing, ShorterRetention, SourceUnavailable, TopicNotMirrored,
+            WeakerSettings, WrongSource,
         };
         for problem in &mirror.problems {
             let is_difference = match ProblemReason::parse(&problem.reason) {
                 Some(SourceUnavailable | WrongSource | PartitionFailing | TopicNotMirrored) => true,
                 Some(ShorterRetention) => self.compares(Kind::Settings),
-                Some(GroupRunsHere | JobsRepeat | UnreadRecords) => {
+                Some(it) if it.is_hazard() || matches!(it, GroupRunsHere | WeakerSettings) => {
                     findings.warnings.push(problem.message.to_string());
                     false
                 }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire::alter_deleted_topic::request::UndeleteSetting;
 use wire::describe_log_dirs::request::DescribableLogDirTopic;
 pub use wire::list_deleted_topics::response::ListedDeletedTopic as DeletedTopic;
-use wire::{AlterDeletedTopicRequest, DescribeLogDirsRequest, ListDeletedTopicsRequest, Uuid};
+use wire::{
+    AlterDeletedTopicRequest, DescribeLogDirsRequest, ErrorCode, ListDeletedTopicsRequest, Uuid,
+};
 
 use super::{Admin, DeletedTopicOperation, Object, ObjectKind};
 use crate::admin::{ConfigResource, OffsetSpec};
@@ -129,12 +131,52 @@ impl Admin {
         topic: &DeletedTopic,
         retention_ms: i64,
     ) -> Result<UndeletePreview, Error> {
-        let name = topic.current_name.to_string();
-        let metadata = self.topics(Some(std::slice::from_ref(&name))).await?;
-        let partitions = metadata.topics.get(&name).into_iter().flat_map(|it| &it.partitions);
+        self.count_records(&topic.current_name, retention_ms).await
+    }
+
+    /// Counts the records that a swap would hide: those of the topic that has the name now.
+    pub async fn preview_swap(&self, name: &str) -> Result<UndeletePreview, Error> {
+        self.count_records(name, -1).await
+    }
+
+    /// Fails while groups read the topic that a swap would replace. Their consumers would keep their positions, and
+    /// commit them for the other topic.
+    pub async fn check_swap(&self, name: &str) -> Result<(), Error> {
+        let mut readers = Vec::new();
+        for listed in self.list_groups().await?.into_iter().filter(|it| it.state != "Empty") {
+            let group = self.describe_group_as(&listed.id, listed.kind).await?;
+            let members = group.map(|it| it.members).unwrap_or_default();
+            let mut partitions =
+                Vec::from_iter(members.iter().flat_map(|it| it.partitions.clone()));
+            // During a rebalance, members have no partitions.
+            if !members.is_empty() && partitions.is_empty() {
+                partitions
+                    .extend(self.fetch_offsets(&listed.id).await.unwrap_or_default().into_keys());
+            }
+            if partitions.iter().any(|it| it.topic == name) {
+                readers.push(listed.id);
+            }
+        }
+        if readers.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Refused {
+            context: format!("cannot swap {name}"),
+            code: ErrorCode::NonEmptyGroup,
+            message: Some(format!(
+                "groups read the newer topic, and would lose their place in the deleted one: {}; hint: stop their consumers first",
+                readers.join(", ")
+            )),
+        })
+    }
+
+    async fn count_records(&self, name: &str, retention_ms: i64) -> Result<UndeletePreview, Error> {
+        let metadata = self.topics(Some(&[name.to_owned()])).await?;
+        let partitions = metadata.topics.get(name).into_iter().flat_map(|it| &it.partitions);
+        let count = partitions.clone().count();
         let led: BTreeSet<_> = partitions
             .filter(|(_, it)| it.leader.is_some())
-            .map(|(index, _)| TopicPartition::new(&name, *index))
+            .map(|(index, _)| TopicPartition::new(name, *index))
             .collect();
         let sum = async |spec| -> Result<i64, Error> {
             Ok(self.offsets_or_end(spec, &led, Isolation::Uncommitted).await?.values().sum())
@@ -149,8 +191,7 @@ impl Admin {
         Ok(UndeletePreview {
             records: sum(OffsetSpec::Latest).await? - start,
             expired: retained_from - start,
-            offline_partitions: (topic.partitions.unsigned_abs() as usize)
-                .saturating_sub(led.len()),
+            offline_partitions: count - led.len(),
         })
     }
 

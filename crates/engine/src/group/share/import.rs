@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::ShareStep;
 use super::records::ShareRecord;
 use crate::Offset;
+use crate::group::ImportReply;
 use crate::share::{PartitionKey, ShareError};
 
 /// A share group's start offset in the source.
@@ -17,24 +18,31 @@ pub struct ImportedStart {
 }
 
 impl ShareStep<'_> {
-    /// Sets start offsets in mirrored topics to the source's. Returns `false` if the group reads one
-    /// on this cluster, or has got further here.
+    /// Sets start offsets in mirrored topics to the source's. It keeps its own where it runs on this
+    /// cluster, or has got further here.
     pub fn import_offsets(
         &mut self,
         imported: &BTreeMap<PartitionKey, ImportedStart>,
-    ) -> Result<bool, ShareError> {
+    ) -> Result<ImportReply, ShareError> {
         let image = self.cluster.image();
         let positions = self.group.positions(image).filter(|position| position.offset >= 0);
         let starts: BTreeMap<PartitionKey, Offset> = positions
             .map(|position| ((position.topic_id, position.partition.partition), position.offset))
             .collect();
         let mut changes = BTreeMap::new();
-        let mut follows = true;
+        let mut reply = ImportReply::default();
         for (key, source) in imported {
             let Some(topic) = image.topic_by_id(key.0) else { continue };
             let Some(link) = topic.active_link() else { continue };
-            if self.group.subscribers.get(&*topic.name).is_some_and(|members| !members.is_empty()) {
-                follows = false;
+            let mut keep_own = || {
+                reply.is_local = true;
+                if !source.only_if_missing {
+                    reply.drift.add(starts.get(key).copied().unwrap_or(0), source.offset);
+                }
+            };
+            let members = self.group.subscribers.get(&*topic.name);
+            if members.is_some_and(|it| !it.is_empty()) && !self.group.header.is_silent {
+                keep_own();
                 continue;
             }
             // What the group did before the topic became a copy does not count.
@@ -52,7 +60,7 @@ impl ShareStep<'_> {
                 (Some(start), Some(stored))
                     if start > source.offset && stored.imported_start != Some(start) =>
                 {
-                    follows = false;
+                    keep_own();
                 }
                 _ => drop(changes.insert(*key, source.offset)),
             }
@@ -67,6 +75,6 @@ impl ShareStep<'_> {
             }
             self.write(records)?;
         }
-        Ok(follows)
+        Ok(reply)
     }
 }

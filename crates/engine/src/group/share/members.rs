@@ -79,6 +79,7 @@ impl ShareStep<'_> {
         check_id("group id", self.id)?;
         validate(request)?;
         self.admit(request)?;
+        self.group.header.is_silent = false;
         let (id, settings) = (&request.member_id, self.cluster.group_settings(self.id));
         let mut response = ShareGroupHeartbeatResponse {
             member_id: Some(id.clone()),

@@ -20,7 +20,7 @@ use crate::telemetry::{SUBSCRIPTIONS_MAX, Subscription, SubscriptionError};
 use super::decision::Decision;
 use super::features::{LevelTooLow, check_group_level};
 use super::image::Image;
-use super::ownership::{Refusal, SettingsGuard, check_protection_level};
+use super::ownership::{DELETION_PROTECTION, Refusal, SettingsGuard, check_protection_level};
 use super::record::{Record, Resource};
 
 /// An AlterConfigs request for one resource, which replaces all of its overrides.
@@ -149,7 +149,7 @@ impl<'a> ConfigControl<'a> {
         Self { image, settings, guard: SettingsGuard::new(image, settings, actor) }
     }
 
-    /// Replaces all overrides of each resource. With `validate_only`, returns the same reply
+    /// Replaces all overrides of each resource, except a protection that the request does not name. With `validate_only`, returns the same reply
     /// without records.
     pub fn alter_configs(
         &self,
@@ -158,7 +158,15 @@ impl<'a> ConfigControl<'a> {
     ) -> Decision<AlterConfigsReply> {
         let requests =
             requests.into_iter().map(|request| (request.resource, request.configs)).collect();
-        self.change_configs(requests, replaced_overrides).unless_validate_only(validate_only)
+        let replace = |resource: &Resource, configs| {
+            let mut overrides = replaced_overrides(configs)?;
+            // Leaving a guard out does not turn it off.
+            if let Some(value) = self.image.config(resource).get(DELETION_PROTECTION) {
+                overrides.entry(DELETION_PROTECTION.to_owned()).or_insert_with(|| value.clone());
+            }
+            Ok(overrides)
+        };
+        self.change_configs(requests, replace).unless_validate_only(validate_only)
     }
 
     /// Changes individual overrides. The changes to each resource are atomic.
@@ -348,7 +356,6 @@ impl<'a> ConfigControl<'a> {
 }
 
 fn replaced_overrides(
-    _: &Resource,
     configs: Vec<(String, Option<String>)>,
 ) -> Result<Overrides, AlterConfigsError> {
     let mut overrides = Overrides::new();
@@ -416,6 +423,21 @@ mod tests {
         let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), Some((*value).to_owned()));
         let request = AlterConfigs { resource, configs: configs.iter().map(pair).collect() };
         cluster.run(|c| c.configs().alter_configs(vec![request], false))
+    }
+
+    #[test]
+    fn a_replacement_lifts_a_protection_only_by_naming_it() {
+        const KEY: &str = "klamm.deletion.protection";
+        let mut cluster = cluster();
+        for (settings, expected) in [
+            (&[(KEY, "true")][..], "true"),
+            (&[("max.message.bytes", "2000000")], "true"),
+            (&[], "true"),
+            (&[(KEY, "false")], "false"),
+        ] {
+            assert_eq!(replace(&mut cluster, topic(), settings)[0].1, Ok(()));
+            assert_eq!(cluster.image.config(&topic())[KEY], expected, "{settings:?}");
+        }
     }
 
     #[test]

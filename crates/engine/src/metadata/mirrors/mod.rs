@@ -109,6 +109,13 @@ fn needs_history(spec: &MirrorSpec) -> bool {
     spec.adopt_existing && (spec.acls || spec.follow_log_start)
 }
 
+/// What a command accepts lasts until its next request. A resource has it in its definition.
+fn take_acceptance(mirror: &mut Mirror, request: &AlterMirror) {
+    if mirror.owner.is_none() {
+        mirror.spec.accepted.clone_from(&request.spec.accepted);
+    }
+}
+
 /// Returns the state that a request for `wanted` leads to.
 fn next_state(current: MirrorState, wanted: MirrorState) -> Result<MirrorState, MirrorError> {
     use MirrorState::{CutOver, CuttingOver, Detached, FailedOver, FailingOver, Mirroring, Paused};
@@ -182,8 +189,9 @@ impl<'a> MirrorControl<'a> {
             }
             MirrorOperation::Create | MirrorOperation::Apply => self.define_mirror(request),
             MirrorOperation::SetState => {
-                let mirror = existing.ok_or_else(not_found)?;
-                Ok(Vec::from_iter(self.changed_mirror(request, Mirror::clone(mirror))?))
+                let mut mirror = Mirror::clone(existing.ok_or_else(not_found)?);
+                take_acceptance(&mut mirror, request);
+                Ok(Vec::from_iter(self.changed_mirror(request, mirror)?))
             }
             MirrorOperation::Delete => {
                 Ok(self.delete_mirror(name, existing.ok_or_else(not_found)?, request.now_ms))
@@ -212,6 +220,7 @@ impl<'a> MirrorControl<'a> {
     ) -> Result<Vec<Record>, MirrorError> {
         let MirrorSpec { topics, groups, .. } = request.spec.clone();
         let mut mirror = mirror.clone();
+        take_acceptance(&mut mirror, request);
         if topics.is_empty() && groups.is_empty() {
             mirror.history.part = None;
         } else if mirror

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::ids::TopicId;
-use crate::metadata::features::{LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS};
+use crate::metadata::features::{LEVEL_HAZARDS, LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS};
 use crate::metadata::image::{
     Image, LinkHistory, Mirror, MirrorHistory, MirrorLink, ProducerIdJump,
 };
@@ -14,6 +14,9 @@ use crate::metadata::record::Record;
 pub(super) fn mirror_record(image: &Image, name: &Arc<str>, mut mirror: Mirror) -> Option<Record> {
     if !image.has_mirror_history() {
         mirror.history = MirrorHistory::default();
+    }
+    if !image.has_mirror_hazards() {
+        mirror.spec.accepted.clear();
     }
     let is_changed = image.mirror(name).is_none_or(|stored| **stored != mirror);
     is_changed.then(|| Record::Mirror { name: Arc::clone(name), mirror: Some(Arc::new(mirror)) })
@@ -47,18 +50,22 @@ pub(in crate::metadata) fn mirror_that_needs_history(image: &Image) -> Option<Ar
     found.map(|(name, _)| Arc::clone(name))
 }
 
-/// Returns the records that discard the histories, if `level` cannot store them.
+/// Returns the records that discard the histories and accepted hazards, if `level` cannot store them.
 pub(in crate::metadata) fn mirror_history_removals(image: &Image, level: i16) -> Vec<Record> {
     let mut records = Vec::new();
+    for (name, mirror) in image.mirrors().filter(|_| level < LEVEL_HAZARDS) {
+        let mut mirror = Mirror::clone(mirror);
+        mirror.spec.accepted.clear();
+        if level < LEVEL_MIRROR_HISTORY {
+            mirror.history = MirrorHistory::default();
+        }
+        records.extend(mirror_record(image, name, mirror));
+    }
     if level >= LEVEL_MIRROR_HISTORY {
         return records;
     }
     for source in image.former_sources() {
         records.push(Record::FormerMirror { source: Arc::clone(source), former: None });
-    }
-    for (name, mirror) in image.mirrors() {
-        let history = MirrorHistory::default();
-        records.extend(mirror_record(image, name, Mirror { history, ..Mirror::clone(mirror) }));
     }
     // A lower level removes the links themselves.
     for topic in image.topics().chain(image.deleted_topics()).filter(|_| level >= LEVEL_MIRRORS) {

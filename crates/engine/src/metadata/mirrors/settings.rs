@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::rows::topic as topic_rows;
 use config::{Properties, Settings};
-use wire::mirror::{Problem, ProblemReason, StopReason};
+use wire::mirror::{Problem, ProblemReason, SourceSettings, StopReason};
 use wire::ownership::Actor;
 
 use super::SourceTopic;
@@ -13,7 +13,9 @@ use crate::metadata::image::{Image, MirrorLink, TombstoneRetention, Topic};
 use crate::metadata::ownership::SettingsGuard;
 use crate::metadata::record::{Record, Resource};
 use crate::metadata::topic_settings::TopicSettings;
-use crate::mirror::{COPIED_SETTINGS, SourceCompaction, is_same_value, unread_settings};
+use crate::mirror::{
+    COPIED_SETTINGS, SourceCompaction, is_same_value, unread_settings, weaker_settings,
+};
 
 fn problem(reason: ProblemReason, topic: &str, cause: impl std::fmt::Display) -> Problem {
     Problem::new(reason, format_args!("topic {topic}: {cause}"))
@@ -95,6 +97,7 @@ impl<'a> MirrorSettings<'a> {
             self.shorter_retention(topic, &with_keys(&overrides, &settings, &changed), &wanted);
         link.history.had_own_retention |= shorter.is_some();
         problems.extend(shorter);
+        problems.extend(self.weaker_settings(topic, source));
         // A topic that was deleted here and copied again has lost the values that it had.
         for (key, value) in
             source.former_link.iter().flat_map(|former| &former.history.local_settings)
@@ -118,6 +121,33 @@ impl<'a> MirrorSettings<'a> {
         link.settings = settings;
         records.extend(link_record(self.image, topic.id, link));
         records
+    }
+
+    fn weaker_settings(&self, topic: &Topic, source: &SourceTopic) -> Option<Problem> {
+        let SourceSettings::Read(there) = &source.settings else { return None };
+        let replicas = topic.partitions.first()?.replicas.len();
+        let weaker = weaker_settings(there, &self.topic_settings.of(topic), replicas);
+        let values = Vec::from_iter(weaker.iter().map(|(key, value)| format!("{key}={value}")));
+        let cause = format!(
+            "only the source has {}; hint: set that here too, if this cluster is to take its place",
+            values.join(", ")
+        );
+        (!values.is_empty()).then(|| problem(ProblemReason::WeakerSettings, &topic.name, cause))
+    }
+
+    /// Gives a new copy the source's tiering and durability, if this cluster can provide them. Without the first, its
+    /// disk would fill. They are its own settings from then on.
+    pub(super) fn add_storage_settings(&self, source: &SourceTopic, overrides: &mut Properties) {
+        let SourceSettings::Read(there) = &source.settings else { return };
+        for (key, value) in [("remote.storage.enable", "true"), ("klamm.durability", "fsync")] {
+            let mut added = overrides.clone();
+            added.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+            if there.get(key).is_some_and(|it| it == value)
+                && self.settings.validate_topic(&added).is_ok()
+            {
+                *overrides = added;
+            }
+        }
     }
 
     fn shorter_retention(

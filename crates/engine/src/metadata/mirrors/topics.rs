@@ -115,6 +115,7 @@ impl MirrorTopics<'_> {
                     let mut overrides = self.own_settings_of_deleted(source);
                     link.settings = settings.follow_settings(source, &overrides, &link, problems);
                     overrides.extend(link.settings.clone());
+                    settings.add_storage_settings(source, &mut overrides);
                     record_tombstone_retention(&mut link, source);
                     new_topics.push(self.new_mirrored_topic(mirror, source, &overrides));
                     new_links.insert(&source.name, link);

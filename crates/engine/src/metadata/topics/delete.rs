@@ -3,13 +3,15 @@
 
 use std::sync::Arc;
 
-use wire::acl::{Acl, Operation, Permission, ResourceType};
+use wire::acl::{Acl, AclFilter, Operation, Permission, ResourceType};
 use wire::ownership::{Change, Object, ObjectKind};
 
 use crate::ids::{LeaderEpoch, TopicId};
 use crate::metadata::decision::Decision;
 use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
-use crate::metadata::image::{Deletion, FormerName, NameHistory, Partition, Topic, deleted_name};
+use crate::metadata::image::{
+    Deletion, FormerName, Image, NameHistory, Partition, Topic, deleted_name,
+};
 use crate::metadata::internal::is_internal;
 use crate::metadata::ownership::{Refusal, without_memory};
 use crate::metadata::record::Record;
@@ -149,8 +151,7 @@ impl TopicDeletion<'_> {
         if (1..=STORED_ACLS_MAX).contains(&relevant.len()) {
             return relevant;
         }
-        // Without any ACL, `allow.everyone.if.no.acl.found` would apply.
-        vec![Arc::new(Acl { permission: Permission::Deny, ..first })]
+        nothing_allowed(&first)
     }
 
     fn find_topic(&self, topic: &TopicRef) -> Option<&Arc<Topic>> {
@@ -158,6 +159,33 @@ impl TopicDeletion<'_> {
             TopicRef::Name(name) => self.image.topic(name),
             TopicRef::Id(id) => self.image.visible_topic_by_id(*id),
         }
+    }
+}
+
+/// Without any ACL, `allow.everyone.if.no.acl.found` would apply.
+fn nothing_allowed(like: &Acl) -> Vec<Arc<Acl>> {
+    vec![Arc::new(Acl { permission: Permission::Deny, ..like.clone() })]
+}
+
+impl Image {
+    /// Returns the records that remove the Allow ACLs that the filters select from all deleted topics. A later user
+    /// of the same name would otherwise inherit them.
+    pub(in crate::metadata) fn revoked_copies(&self, filters: &[AclFilter]) -> Vec<Record> {
+        let is_revoked = |acl: &Arc<Acl>| {
+            acl.permission == Permission::Allow && filters.iter().any(|it| it.matches(acl))
+        };
+        let revoke = |topic: &Arc<Topic>| {
+            let first = topic.deletion()?.acls.iter().find(|it| is_revoked(it))?;
+            let mut history = NameHistory::clone(topic.history.as_ref()?);
+            let acls = &mut history.deletion.as_mut()?.acls;
+            acls.retain(|it| !is_revoked(it));
+            if acls.is_empty() {
+                *acls = nothing_allowed(first);
+            }
+            let (name, history) = (Arc::clone(&topic.name), Some(Arc::new(history)));
+            Some(Record::RenameTopic { id: topic.id, name, history })
+        };
+        self.deleted_topics().filter_map(revoke).collect()
     }
 }
 

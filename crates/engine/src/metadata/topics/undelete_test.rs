@@ -53,6 +53,31 @@ fn deleted(cluster: &Cluster) -> Vec<&str> {
     cluster.image.deleted_topics().map(|it| it.visible_name()).collect()
 }
 
+#[test]
+fn deleting_an_acl_revokes_its_copy_in_a_deleted_topic() {
+    use wire::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
+    let acl = |user: &str| Acl {
+        resource_type: ResourceType::Topic,
+        resource_name: "orders".to_owned(),
+        pattern_type: PatternType::Literal,
+        principal: format!("User:{user}"),
+        host: "*".to_owned(),
+        operation: Operation::All,
+        permission: Permission::Allow,
+    };
+    let mut cluster = cluster();
+    create(&mut cluster, "orders", 1, 1);
+    cluster.run(|c| c.security().create_acls(vec![Some(acl("a")), Some(acl("b"))]));
+    delete(&mut cluster, "orders", 0).unwrap();
+    let denied = Acl { permission: Permission::Deny, ..acl("b") };
+    for (user, left) in [("a", acl("b")), ("b", denied.clone()), ("b", denied)] {
+        let filter = AclFilter { principal: Some(format!("User:{user}")), ..AclFilter::default() };
+        cluster.run(|c| c.security().delete_acls(vec![Some(filter)]));
+        let topic = cluster.image.deleted_topics().next().unwrap();
+        assert_eq!(topic.deletion().unwrap().acls, [left.into()]);
+    }
+}
+
 fn lower_level(cluster: &mut Cluster) -> bool {
     let update = FeatureUpdate {
         name: METADATA_VERSION.to_owned(),

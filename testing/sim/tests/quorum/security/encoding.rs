@@ -32,8 +32,13 @@ fn describe_reveals_only_how_records_are_encoded() {
         assert_eq!(describe(&[]).await.error_code, denied);
 
         let result = describe(&[Tag::Lineage, Tag::Encoding]).await;
-        assert_eq!(result.configs.len(), 4);
-        assert!(result.configs.iter().all(|it| it.name.starts_with("klamm.schema.")));
+        assert_eq!(result.configs.len(), 5);
+        assert!(
+            result
+                .configs
+                .iter()
+                .all(|it| it.name.starts_with("klamm.schema.") || it.name == "cleanup.policy")
+        );
         assert!(result.unknown.as_slice().is_empty());
     });
 }
