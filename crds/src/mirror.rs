@@ -33,7 +33,7 @@ use crate::{ClusterRef, Quantity, rules};
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct MirrorSpec {
-    /// The Cluster that receives the copy. Immutable.
+    /// The Cluster that receives the copy. Immutable once the mirror exists.
     pub cluster_ref: ClusterRef,
     /// The cluster to read from: Kafka 2.8 or later, or Klamm.
     pub source: MirrorSource,
@@ -201,6 +201,7 @@ reasons! {
         FailedOver: "The topics are writable, and may lack the source's last records.",
         Starting: "Not everything has been compared with the source yet.",
         Promoting: "A cut-over or failover is in progress. The message says what it waits for.",
+        PromotionBlocked: "A cut-over cannot complete until you remove the cause in the message, or name it in `accept`.",
         Degraded: "Something is not copied. The message has the first problem of each kind, and `klamm mirror status` all.",
         LateWrites: "The source has records beyond the promotion.",
         ClusterNotFound: "The Cluster does not exist.",

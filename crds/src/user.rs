@@ -35,10 +35,10 @@ use crate::topic::ExistingPolicy;
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct UserSpec {
-    /// The Cluster that the user belongs to. Immutable.
+    /// The Cluster that the user belongs to. Immutable once the user exists.
     pub cluster_ref: ClusterRef,
     /// The user name in Kafka. Defaults to the resource's name. Outside the Cluster's namespace,
-    /// it is prefixed with the namespace and a dot. Immutable.
+    /// it is prefixed with the namespace and a dot. Immutable once the user exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME))]
     pub username: Option<String>,
@@ -57,7 +57,7 @@ pub struct UserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 15))]
     pub listener: Option<String>,
-    /// Name of the generated Secret. Defaults to the resource's name. Immutable.
+    /// Name of the generated Secret. Defaults to the resource's name. Immutable once the user exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9][a-z0-9.-]*$"))]
     pub secret_name: Option<String>,
@@ -95,10 +95,10 @@ pub struct UserAuthentication {
     /// `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
     /// `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
     /// such as an OAuth subject. `ServiceAccount`: the token of a pod in this namespace, for
-    /// `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable.
+    /// `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable once the user exists.
     #[serde(rename = "type")]
     pub type_: CredentialType,
-    /// The ServiceAccount, for that type. Defaults to the resource's name. Immutable.
+    /// The ServiceAccount, for that type. Defaults to the resource's name. Immutable once the user exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9][a-z0-9.-]*$"))]
     pub service_account_name: Option<String>,

@@ -140,6 +140,24 @@ fn a_reverted_deletion_reports_the_kept_records_until_it_asks_for_them() {
 }
 
 #[test]
+fn a_team_that_inherits_a_name_does_not_inherit_its_records() {
+    simulate(async |simulation| {
+        let mut shop = Shop::start(simulation, "deletionPolicy: Retain").await;
+        shop.produce(10).await;
+        shop.delete("orders").await;
+        shop.system.delete_topic("orders").await;
+        shop.apply(
+            "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\nspec: {replicas: 1, \
+             storage: {size: 1Gi}, allowedNamespaces: {from: All}}\n---\n\
+             apiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata: {name: orders, namespace: pay}\n\
+             spec: {clusterRef: {name: demo, namespace: default}, undelete: true}\n",
+        )
+        .await;
+        assert_eq!((shop.records().await, shop.condition("RecordsKept")), (0, None));
+    });
+}
+
+#[test]
 fn undelete_never_hides_newer_records() {
     simulate(async |simulation| {
         let mut shop = Shop::start(simulation, "").await;

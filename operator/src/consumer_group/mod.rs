@@ -145,6 +145,8 @@ pub enum ResetPlan {
     /// The reset history shows that the reset was executed. Contains the previous committed
     /// offsets.
     Complete(BTreeMap<TopicPartition, Option<i64>>),
+    /// The token ran before the group was deleted, or on another cluster.
+    UsedEarlier,
     /// The reset was executed, but a member has committed its old offsets again.
     Overwritten,
     /// The reset is rejected, for the given reason.

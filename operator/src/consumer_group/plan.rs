@@ -131,7 +131,7 @@ fn earlier_end(
 ) -> Option<ResetPlan> {
     match tokens::state(observed, &reset.token)? {
         _ if reset.dry_run => None,
-        TokenState::Complete => Some(ResetPlan::Complete(std::collections::BTreeMap::new())),
+        TokenState::Complete => Some(ResetPlan::UsedEarlier),
         TokenState::Rejected => Some(ResetPlan::Rejected(
             "this token was rejected earlier, and never runs; hint: set a new token".to_owned(),
         )),

@@ -110,6 +110,7 @@ fn last_reset(
             .iter()
             .map(|(partition, (from, to))| reset_move(partition, *from, Some(*to)))
             .collect(),
+        (_, ResetPlan::UsedEarlier) => Vec::new(),
         (_, ResetPlan::Complete(previous)) => {
             previous.iter().map(|(partition, from)| reset_move(partition, *from, None)).collect()
         }
@@ -145,6 +146,10 @@ fn phase(
             return (ResetPhase::Planned, "dry run: no offsets were changed".to_owned());
         }
         ResetPlan::Complete(_) => return (ResetPhase::Complete, String::new()),
+        ResetPlan::UsedEarlier => {
+            let message = "this token ran earlier, so no offsets were moved now; hint: set a new token to move them";
+            return (ResetPhase::Complete, message.to_owned());
+        }
         ResetPlan::Overwritten => {
             let phase = ResetPhase::Overwritten;
             return (phase, overwritten_hint(phase));
@@ -312,7 +317,9 @@ fn reset_conditions(
         conditions::clear(list, RESET_PENDING);
     }
     match phase {
-        Some(ResetPhase::Complete) => writer.set(list, RESET_COMPLETE, True, R::ResetComplete, ""),
+        Some(ResetPhase::Complete) => {
+            writer.set(list, RESET_COMPLETE, True, R::ResetComplete, message)
+        }
         Some(ResetPhase::Planned) => {
             writer.set(list, RESET_COMPLETE, False, R::ResetPlanned, "dry run");
         }

@@ -43,7 +43,9 @@ pub(super) fn record(plan: &mut Plan, group: &ConsumerGroup, observed: &Observed
         Some(ResetPlan::Pending(_) | ResetPlan::Apply(_)) => TokenState::Pending {
             since_ms: observed.reset.as_ref().map_or(now_ms, |it| it.started_ms),
         },
-        Some(ResetPlan::Complete(_) | ResetPlan::Overwritten) => TokenState::Complete,
+        Some(ResetPlan::Complete(_) | ResetPlan::UsedEarlier | ResetPlan::Overwritten) => {
+            TokenState::Complete
+        }
         None if has_run => TokenState::Complete,
         Some(ResetPlan::Planned(_) | ResetPlan::Rejected(_)) | None => TokenState::Rejected,
     };

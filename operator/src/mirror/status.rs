@@ -35,9 +35,21 @@ pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Pro
         condition.reason == MirrorReason::Mirroring.as_str()
             && condition.observed_generation == status.observed_generation
     });
+    let is_blocked = problems.iter().any(|it| {
+        let needs_user = |reason| {
+            matches!(
+                reason,
+                ProblemReason::NotAccepted
+                    | ProblemReason::TopicNotMirrored
+                    | ProblemReason::PartitionStopped
+            )
+        };
+        has_reason(it, needs_user) && !it.is_unrelated
+    });
+    let is_cutting_over = state == Some(MirrorState::CuttingOver) || mirror.is_cutting_over_part;
     let reason = match (state, first) {
-        (Some(MirrorState::CuttingOver | MirrorState::FailingOver), _) => MirrorReason::Promoting,
-        _ if mirror.is_cutting_over_part => MirrorReason::Promoting,
+        _ if is_cutting_over && is_blocked => MirrorReason::PromotionBlocked,
+        _ if is_cutting_over || state == Some(MirrorState::FailingOver) => MirrorReason::Promoting,
         (_, Some(problem)) if has_reason(problem, |it| it == ProblemReason::LateWrites) => {
             MirrorReason::LateWrites
         }

@@ -89,6 +89,16 @@ impl<'a> Declarations<'a> {
 
     /// Returns the resources that declare an object, and are permitted to.
     fn claimants(&self, object: &Object) -> Vec<&'a Resource> {
+        let mut declaring = self.declaring(object);
+        declaring.retain(|it| match it.kind() {
+            Kind::Cluster => true,
+            Kind::User => user::may_claim(it, self.cluster),
+            _ => tenancy::may_claim(it, self.cluster),
+        });
+        declaring
+    }
+
+    fn declaring(&self, object: &Object) -> Vec<&'a Resource> {
         let (kind, name) = match object.kind {
             ObjectKind::Cluster => {
                 return Vec::from_iter(self.resources.get(self.key).map(AsRef::as_ref));
@@ -98,9 +108,7 @@ impl<'a> Declarations<'a> {
             ObjectKind::Subject => (Kind::Schema, object.name.to_string()),
             ObjectKind::User => (Kind::User, format!("User:{}", object.name)),
         };
-        let may_claim = if kind == Kind::User { user::may_claim } else { tenancy::may_claim };
-        let declaring = self.resources.declaring(self.key, kind, &name);
-        declaring.filter(|it| may_claim(it, self.cluster)).collect()
+        self.resources.declaring(self.key, kind, &name).collect()
     }
 
     /// Returns the resource that manages an object, if several declare it.
@@ -108,7 +116,8 @@ impl<'a> Declarations<'a> {
         self.claimants(object).into_iter().min_by_key(|it| claim::rank(it))
     }
 
-    /// Returns an object's owner with the status that it has lost, if it has.
+    /// Returns an object's owner with the status that it has lost, if it has. Whether it is still permitted is judged
+    /// afterwards, so that a User that is not gets revoked.
     pub(super) fn restored(&self, object: &Object, recorded: &Ownership) -> Option<Resource> {
         let kept = recorded.memory.as_deref().filter(|_| !recorded.is_orphaned)?;
         let claimants = self.claimants(object);
@@ -122,7 +131,8 @@ impl<'a> Declarations<'a> {
             let former = Key { namespace: recorded.owner.namespace.to_string(), ..key.clone() };
             key.namespace == self.key.namespace && owner(&former) == recorded.owner
         };
-        let heir = claimants.iter().find(is_owner).or_else(|| claimants.iter().find(has_moved))?;
+        let declaring = self.declaring(object);
+        let heir = declaring.iter().find(is_owner).or_else(|| claimants.iter().find(has_moved))?;
         memory::restore(heir, kept)
     }
 

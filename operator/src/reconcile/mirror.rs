@@ -56,7 +56,7 @@ pub(super) async fn reconcile(
         MirrorReason::Degraded | MirrorReason::ClusterNotReady | MirrorReason::StepFailed => {
             (RECONCILING, Requeue::Retry)
         }
-        MirrorReason::InvalidSecret => (STALLED, Requeue::Retry),
+        MirrorReason::InvalidSecret | MirrorReason::PromotionBlocked => (STALLED, Requeue::Retry),
         _ => (STALLED, Requeue::Settled),
     };
     set_ready(

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use client::admin::OffsetSpec;
+use client::admin::protection::{DeletedTopic, Owner};
 use client::{Admin, Isolation, TopicPartition, Uuid};
 use crds::conditions::{self, Condition, ConditionStatus, RECORDS_KEPT};
 use crds::topic::TopicReason;
-use crds::{Topic, TopicStatus};
+use crds::{Kind, Topic, TopicStatus};
 
 use super::{Observed, Step};
 use crate::kafka::{AdminError, TopicDescription};
@@ -16,6 +17,8 @@ use crate::now::{Now, rfc3339};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptTopic {
     id: Uuid,
+    partitions: i32,
+    records: i64,
     purge_at_ms: i64,
     /// Whether it can come back without hiding records.
     can_return: bool,
@@ -37,18 +40,49 @@ pub(super) async fn observe(
     }
     let name = topic.topic_name();
     let deleted = admin.deleted_topics().await?.topics;
-    for candidate in deleted.iter().rev().filter(|it| *it.name == *name && !it.is_undeleted) {
+    let named = deleted.iter().rev().filter(|it| *it.name == *name && !it.is_undeleted);
+    for candidate in named.filter(|it| is_own(topic, it)) {
         let preview = admin.preview_undelete(candidate, -1).await?;
         if preview.records > 0 || preview.offline_partitions > 0 {
             let can_return = match current {
                 Some(current) => is_unused(&name, current, admin).await?,
                 None => true,
             };
-            let (id, purge_at_ms) = (candidate.topic_id, candidate.purge_at_ms);
-            return Ok(Some(KeptTopic { id, purge_at_ms, can_return }));
+            return Ok(Some(KeptTopic {
+                id: candidate.topic_id,
+                partitions: candidate.partitions,
+                records: preview.records,
+                purge_at_ms: candidate.purge_at_ms,
+                can_return,
+            }));
         }
     }
     Ok(None)
+}
+
+/// Whether a deleted topic belonged to the Topic's namespace. One without a resource belongs to the Cluster's. The
+/// operator sees all of them, and a team that inherits a name must not inherit its records.
+fn is_own(topic: &Topic, deleted: &DeletedTopic) -> bool {
+    let namespace = crds::resource::key(Kind::Topic, &topic.metadata).namespace;
+    match deleted.owner.as_deref() {
+        Some(owner) => Owner::parse(owner).is_some_and(|it| *it.namespace == namespace),
+        None => {
+            crds::resource::cluster_key(&topic.spec.cluster_ref, &topic.metadata).namespace
+                == namespace
+        }
+    }
+}
+
+/// Refuses an undelete that would bring back more partitions than the spec, by which limits are checked, has.
+pub(super) fn check_size(topic: &Topic, observed: &Observed) -> Result<(), String> {
+    match observed.kept.as_ref().filter(|_| step(topic, observed).is_some()) {
+        Some(KeptTopic { partitions, .. }) if topic.spec.partitions < Some(*partitions) => {
+            Err(format!(
+                "the deleted topic has {partitions} partitions, which count toward the namespace's limits; hint: set spec.partitions to that"
+            ))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Whether a topic has never had a record.
@@ -81,14 +115,20 @@ pub(super) fn update_status(
         return conditions::clear(&mut status.conditions, RECORDS_KEPT);
     };
     let name = topic.topic_name();
-    let field = if kept.can_return { "set undelete: true, or " } else { "" };
+    let KeptTopic { id, records, .. } = kept;
+    let remedy = match kept.can_return {
+        true => "set undelete: true".to_owned(),
+        false => format!(
+            "run `klamm topic undelete {name} --id={id}` with --as NEW, or with --swap to hide the current topic's records instead"
+        ),
+    };
     let condition = Condition {
         type_: RECORDS_KEPT.to_owned(),
         status: ConditionStatus::True,
         reason: TopicReason::NotUndeleted.as_str().to_owned(),
         message: format!(
-            "the records of a deleted topic {name} will be erased at {}; hint: to get them back, {field}run \
-             `klamm topic undelete {name} --swap`; to let them go, set undelete: false",
+            "the {records} records of a deleted topic {name} (id {id}) will be erased at {}; hint: to get them back, \
+             {remedy}; to let them go, set undelete: false",
             rfc3339(kept.purge_at_ms)
         ),
         observed_generation: topic.metadata.generation,

@@ -8,6 +8,7 @@ use crds::Topic;
 use crds::resource::cluster_key;
 
 use super::Observed;
+use super::kept;
 use crate::cluster::ClusterState;
 use crate::kafka::{AdminError, TopicDescription, saturating_i32, topics};
 use crate::platform::Resources;
@@ -44,14 +45,17 @@ pub async fn observe(
             observed.reassigning =
                 saturating_i32(moving.keys().filter(|it| it.topic == name).count());
         }
-        observed.kept = super::kept::observe(topic, observed.topic.as_ref(), &admin).await?;
+        observed.kept = kept::observe(topic, observed.topic.as_ref(), &admin).await?;
         let upcoming = super::plan::upcoming_creation(topic, &observed);
         if let Some(budget) = Budget::for_topic(topic, resources)
             && (upcoming.is_some() || super::plan::may_grow(topic, &observed))
         {
             let existing = topics::sizes(&admin, |name| budget.counts(name)).await?;
-            observed.over_limit = budget.check(topic, &existing).err();
-            if observed.topic.is_none() && observed.over_limit.is_none() {
+            observed.over_limit = kept::check_size(topic, &observed)
+                .and_then(|()| budget.check(topic, &existing))
+                .err();
+            let is_undelete = kept::step(topic, &observed).is_some();
+            if observed.topic.is_none() && !is_undelete && observed.over_limit.is_none() {
                 observed.over_limit =
                     budget.check_kept(&topics::deleted_sizes(&admin).await?).err();
             }

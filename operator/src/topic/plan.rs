@@ -94,16 +94,12 @@ pub(super) fn upcoming_creation(topic: &Topic, observed: &Observed) -> Option<Ne
     Some(new_topic(topic, config))
 }
 
-/// Whether the plan would create the topic, add partitions or change its retention by size.
+/// Whether the plan would create or undelete the topic, add partitions or change its retention by size.
 pub(super) fn may_grow(topic: &Topic, observed: &Observed) -> bool {
     plan(topic, observed).steps.iter().any(|step| match step {
-        Step::Create(_) | Step::AddPartitions { .. } => true,
+        Step::Create(_) | Step::Undelete { .. } | Step::AddPartitions { .. } => true,
         Step::SetConfig(changes) => changes.contains_key("retention.bytes"),
-        // A deleted topic counts against the limits while it is kept.
-        Step::Undelete { .. }
-        | Step::SetReplicas { .. }
-        | Step::Delete { .. }
-        | Step::RemoveFinalizer => false,
+        Step::SetReplicas { .. } | Step::Delete { .. } | Step::RemoveFinalizer => false,
     })
 }
 

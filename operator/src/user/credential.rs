@@ -69,7 +69,7 @@ impl Credentials<'_> {
                 return self.publish_settings(status).await.map(|()| None);
             }
         };
-        let endpoint = self.endpoint(type_).await?;
+        let endpoint = self.endpoint().await?;
         let mut secret = OwnedSecret::for_user(self.platform, user).await?;
         let stored =
             secret.state::<State>()?.filter(|it| requested.is_none() || it.rotation == *requested);
@@ -102,7 +102,7 @@ impl Credentials<'_> {
 
     /// Writes the ConfigMap that a ServiceAccount's User has in place of a Secret.
     async fn publish_settings(&self, status: &mut UserStatus) -> Result<(), Problem> {
-        let endpoint = self.endpoint(AuthenticationType::ServiceAccount).await?;
+        let endpoint = self.endpoint().await?;
         let directory = self.user.spec.mount_path.as_deref().unwrap_or(MOUNT_PATH);
         let name = format!("{}-connection", self.user.name_any());
         let files = client_files::token_files(&endpoint, directory);
@@ -194,18 +194,11 @@ impl Credentials<'_> {
         Ok(Password { text: text.to_owned(), salt, is_generated: false })
     }
 
-    async fn endpoint(&self, type_: AuthenticationType) -> Result<Endpoint, Problem> {
-        let (cluster, listener_name) = (self.cluster, self.user.spec.listener.as_ref());
+    async fn endpoint(&self) -> Result<Endpoint, Problem> {
+        let cluster = self.cluster;
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-        let mut suitable =
-            cluster.spec.listeners.iter().filter(|it| it.authentication_type() == Some(type_));
-        let Some(listener) = suitable.find(|it| listener_name.is_none_or(|name| *name == it.name))
-        else {
-            let named = listener_name.map(|name| format!(" named {name}")).unwrap_or_default();
-            let type_ = serde_json::json!(type_);
-            let message = format!("{key} has no listener{named} with authentication.type {type_}");
-            return Err(Problem::new(UserReason::ListenerNotFound, message));
-        };
+        let listener = super::plan::listener(self.user, cluster)?;
+        let listener = listener.expect("an external credential has no endpoint");
         let mut addresses = cluster.status.iter().flat_map(|status| &status.listeners);
         let Some(address) =
             addresses.find(|it| it.name == listener.name && !it.bootstrap.is_empty())
@@ -229,7 +222,8 @@ impl Credentials<'_> {
         };
         let required = cluster.spec.registry_listener().and_then(|it| it.authentication_type());
         let registry_url = cluster.spec.registry_url(&self.platform.registry_address(&key));
-        let registry_url = registry_url.filter(|_| required.is_none_or(|it| it == type_));
+        let registry_url = registry_url
+            .filter(|_| required.is_none() || required == listener.authentication_type());
         Ok(Endpoint {
             bootstrap: address.bootstrap.clone(),
             protocol: listener.security_protocol(),

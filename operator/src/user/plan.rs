@@ -1,6 +1,7 @@
 //! Decides how to reconcile a User. Performs no I/O.
 
-use crds::security::NamespaceGrant;
+use crds::listener::Listener;
+use crds::security::{AuthenticationType, NamespaceGrant};
 use crds::user::{CredentialType, UserReason};
 use crds::{Cluster, Kind, Resource, User};
 
@@ -51,8 +52,32 @@ pub(crate) fn plan<'a>(
             UserReason::ClusterNotReady,
             "the Cluster does not enforce ACLs yet",
         )),
-        (Ok(_), None) => Plan::Claim,
+        // The claim fixes the type, which may be the mistake.
+        (Ok(_), None) => listener(user, cluster).map_or_else(Plan::Reject, |_| Plan::Claim),
     }
+}
+
+/// Returns the listener at which a User logs in. One with an external credential needs none.
+pub(super) fn listener<'a>(
+    user: &User,
+    cluster: &'a Cluster,
+) -> Result<Option<&'a Listener>, Problem> {
+    let type_ = match user.spec.authentication.type_ {
+        CredentialType::Scram => AuthenticationType::Scram,
+        CredentialType::Tls => AuthenticationType::Tls,
+        CredentialType::ServiceAccount => AuthenticationType::ServiceAccount,
+        CredentialType::External => return Ok(None),
+    };
+    let name = user.spec.listener.as_ref();
+    let mut suitable =
+        cluster.spec.listeners.iter().filter(|it| it.authentication_type() == Some(type_));
+    suitable.find(|it| name.is_none_or(|name| *name == it.name)).map(Some).ok_or_else(|| {
+        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
+        let type_ = serde_json::json!(type_);
+        let message = format!("{key} has no listener{named} with authentication.type {type_}");
+        Problem::new(UserReason::ListenerNotFound, message)
+    })
 }
 
 /// Whether a User can hold its principal. One that is no longer admitted does until it has been revoked.

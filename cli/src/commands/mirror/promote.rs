@@ -17,6 +17,9 @@ use crate::output::{self, Format, FormatParser, pluralize};
 use crate::session;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// For how long, and how often, a failed command tries to reach the cluster to withdraw its cut-over.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(30);
+const WITHDRAWAL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// When a cut-over may go ahead.
 #[derive(Debug, clap::Args)]
@@ -142,7 +145,12 @@ pub(super) async fn cut_over(
     };
     let was_paused = state_of(&before)? == MirrorState::Paused;
     let previous = if was_paused { MirrorState::Paused } else { MirrorState::Mirroring };
-    match withdraw(admin, name, previous).await {
+    let withdrawal = tokio::select! {
+        biased;
+        _ = session::shutdown_signal() => Err(Failure::new("interrupted")),
+        withdrawal = withdraw(admin, name, previous) => withdrawal,
+    };
+    match withdrawal {
         Ok(mirror) if is_done(&mirror) => describe_promoted(admin, name).await,
         Ok(_) => Err(cause.context(format!("mirror {name} was not cut over"))),
         Err(failure) => Err(Failure::new(format!(
@@ -160,6 +168,15 @@ async fn withdraw(
     name: &str,
     state: MirrorState,
 ) -> Result<DescribedMirror, Failure> {
+    let clock = &admin.cluster().world().clock;
+    let deadline = clock.tick() + WITHDRAWAL_TIMEOUT;
+    while let Err(error) = admin.describe_mirrors(Some(name), false).await {
+        if !error.is_retriable() || clock.tick() >= deadline {
+            return Err(error.into());
+        }
+        output::note(format_args!("trying to withdraw the cut-over: {error}"));
+        clock.sleep(WITHDRAWAL_INTERVAL).await;
+    }
     let mirror = describe(admin, name, false).await?;
     if !is_pending(&mirror) {
         return Ok(mirror);

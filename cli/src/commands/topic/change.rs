@@ -205,7 +205,7 @@ async fn check_owners(
             output::warning(format_args!("{name} is protected by {it}"));
         } else {
             output::warning(format_args!(
-                "{name} is declared by {it}, and will be created again, empty"
+                "{name} is declared by {it}, and will be created again, empty unless that has undelete: true"
             ));
         }
         if may_ask

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use config::Setting;
 use config::setting::UpdateMode;
-use crds::cluster::{Listener, ListenerType, PoolRoles};
+use crds::cluster::{BrokerState, Listener, ListenerType, PoolRoles};
 use crds::registry::REGISTRY_PORT;
 use crds::{Cluster, Quantity};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
@@ -154,6 +154,24 @@ pub(super) fn config_hash(ctx: &RenderContext<'_>) -> String {
     hash.to_string()
 }
 
+/// Returns the nodes at which one that starts looks for the quorum: the initial voters, and others that run while none of
+/// those does. All voters can be new nodes, as after a change to a pool with lower IDs.
+fn quorum_contacts<'a>(ctx: &'a RenderContext<'_>) -> Vec<&'a Node> {
+    const OTHERS_MAX: usize = 3;
+    let runs = |node: &&Node| {
+        let mut brokers = ctx.cluster.status.iter().flat_map(|status| &status.brokers);
+        brokers.any(|it| {
+            it.id == node.id && matches!(it.state, BrokerState::Ready | BrokerState::Leaving)
+        })
+    };
+    let mut contacts = Vec::from_iter(ctx.nodes.iter().filter(|node| node.is_voter));
+    if ctx.inputs.is_formed && !contacts.iter().any(runs) {
+        let others = ctx.nodes.iter().filter(|node| node.roles != PoolRoles::Broker).filter(runs);
+        contacts.extend(others.take(OTHERS_MAX));
+    }
+    contacts
+}
+
 fn common_settings(ctx: &RenderContext<'_>) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     if supports_replication(&ctx.nodes) && !ctx.inputs.is_small_cluster {
@@ -201,7 +219,7 @@ fn node_settings(ctx: &RenderContext<'_>, node: &Node) -> BTreeMap<String, Strin
     if let Ok(bytes) = capacity(ctx, node).bytes() {
         set("klamm.storage.limit.bytes", storage_limit(bytes).to_string());
     }
-    let voters = ctx.nodes.iter().filter(|node| node.is_voter);
+    let voters = quorum_contacts(ctx).into_iter();
     let voters = voters.map(|it| format!("{}@{}:{INTERNAL_PORT}", it.id, host(ctx, it)));
     set("controller.quorum.voters", voters.collect::<Vec<_>>().join(","));
     let roles = match node.roles {

@@ -70,6 +70,24 @@ fn pod_template_is_identical_to_the_previous_version() {
 }
 
 #[test]
+fn a_new_voter_is_told_of_a_node_that_runs() {
+    let pool = |name, id| json!({ "name": name, "replicas": 1, "firstId": id });
+    let spec =
+        json!({ "nodePools": [pool("new", 0), pool("old", 100)], "storage": { "size": "1Gi" } });
+    for (state_of_voter, lists_old) in [("Starting", true), ("Ready", false)] {
+        let brokers =
+            json!([{ "id": 0, "state": state_of_voter }, { "id": 100, "state": "Leaving" }]);
+        let mut cluster = cluster(&spec);
+        cluster.status =
+            serde_json::from_value(json!({ "brokers": brokers })).expect("it is a status");
+        let objects = render_json(&cluster, &RenderInputs { is_formed: true, ..default_inputs() });
+        let files = &find(&objects, "ConfigMap", "demo-brokers")["data"];
+        let file = files["demo-new-0.properties"].to_string();
+        assert_eq!(file.contains(",100@"), lists_old, "{file}");
+    }
+}
+
+#[test]
 fn rendering_is_deterministic() {
     assert_eq!(
         render(&three_brokers(), &default_inputs()),

@@ -23,6 +23,17 @@ use super::{
 
 /// On a claim: the class that is to replace its own; empty for the default one.
 const TARGET_ANNOTATION: &str = "klamm.io/replace-with-class";
+/// On the default StorageClass.
+const DEFAULT_ANNOTATION: &str = "storageclass.kubernetes.io/is-default-class";
+
+/// What the API server says of a StorageClass.
+enum ClassLookup {
+    Missing,
+    Default,
+    Other,
+    /// The permission is optional.
+    Forbidden,
+}
 
 impl Kubernetes {
     /// Deletes a StatefulSet whose claim template is outdated, and leaves its pods running.
@@ -33,12 +44,15 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let template = set.claim_template().expect("an outdated set has a claim template");
         let target = declared_class(cluster, template);
+        let stays = match template.class().filter(|_| target.is_none()) {
+            Some(former) => matches!(self.read_class(former).await?, ClassLookup::Default),
+            None => false,
+        };
         let mut claims = self.cache.borrow().claims(cluster);
         claims.retain(|claim| {
             let is_misplaced = match target {
                 Some(_) => claim.class() != target,
-                // The name of the default class is unknown.
-                None => claim.class() == template.class(),
+                None => claim.class() == template.class() && !stays,
             };
             pool(claim) == pool(template) && template.class() != target && is_misplaced
         });
@@ -71,16 +85,27 @@ impl Kubernetes {
         let Some(class) = claim.and_then(|it| declared_class(cluster, &it)) else {
             return Ok(None);
         };
+        let is_missing = matches!(self.read_class(class).await?, ClassLookup::Missing);
+        Ok(is_missing.then(|| {
+            format!("the StorageClass {class} does not exist; hint: correct storageClassName, or create the class")
+        }))
+    }
+
+    async fn read_class(&self, name: &str) -> Result<ClassLookup, PlatformError> {
         let classes: Api<StorageClass> = Api::all(self.writer.client().clone());
         let _permit = self.writer.permit().await;
-        match classes.get_opt(class).await {
-            Ok(None) => Ok(Some(format!(
-                "the StorageClass {class} does not exist; hint: correct storageClassName, or create the class"
-            ))),
-            Ok(Some(_)) => Ok(None),
-            // The permission is optional.
-            Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
-            Err(error) => Err(PlatformError::Failed(format!("StorageClass {class}: {error}"))),
+        match classes.get_opt(name).await {
+            Ok(None) => Ok(ClassLookup::Missing),
+            Ok(Some(class))
+                if kube::ResourceExt::annotations(&class)
+                    .get(DEFAULT_ANNOTATION)
+                    .is_some_and(|it| it == "true") =>
+            {
+                Ok(ClassLookup::Default)
+            }
+            Ok(Some(_)) => Ok(ClassLookup::Other),
+            Err(kube::Error::Api(status)) if status.code == 403 => Ok(ClassLookup::Forbidden),
+            Err(error) => Err(PlatformError::Failed(format!("StorageClass {name}: {error}"))),
         }
     }
 }

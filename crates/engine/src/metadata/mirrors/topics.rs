@@ -274,7 +274,7 @@ fn check_adoption(
     }
     if source.empty_local != Some(local.id) && !mirror.spec.adopt_existing {
         return Err(
-            "it has records on this cluster; hint: exclude it, or adopt existing topics if the source continues them",
+            "it has records on this cluster; hint: exclude it if it was cut over before, or adopt existing topics if the source continues them",
         );
     }
     let is_origin = source.former_link.as_ref().is_some_and(|link| link.source_id == local.id);
