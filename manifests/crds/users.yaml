@@ -138,7 +138,9 @@ spec:
                     minLength: 1
                     type: string
                   serviceAccountName:
-                    description: The ServiceAccount, for that type. Defaults to the resource's name. Immutable.
+                    description: >-
+                      The ServiceAccount, for that type. Defaults to the resource's name. Immutable
+                      once the user exists.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9][a-z0-9.-]*$
@@ -148,7 +150,7 @@ spec:
                       `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
                       `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
                       such as an OAuth subject. `ServiceAccount`: the token of a pod in this namespace, for
-                      `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable.
+                      `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable once the user exists.
                     enum:
                     - SCRAM
                     - TLS
@@ -159,7 +161,7 @@ spec:
                 - type
                 type: object
               clusterRef:
-                description: The Cluster that the user belongs to. Immutable.
+                description: The Cluster that the user belongs to. Immutable once the user exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -281,7 +283,9 @@ spec:
                     type: integer
                 type: object
               secretName:
-                description: Name of the generated Secret. Defaults to the resource's name. Immutable.
+                description: >-
+                  Name of the generated Secret. Defaults to the resource's name. Immutable once
+                  the user exists.
                 maxLength: 253
                 minLength: 1
                 pattern: ^[a-z0-9][a-z0-9.-]*$
@@ -309,7 +313,7 @@ spec:
               username:
                 description: |-
                   The user name in Kafka. Defaults to the resource's name. Outside the Cluster's namespace,
-                  it is prefixed with the namespace and a dot. Immutable.
+                  it is prefixed with the namespace and a dot. Immutable once the user exists.
                 maxLength: 255
                 minLength: 1
                 pattern: >-

@@ -160,7 +160,7 @@ spec:
                   lockDuration:
                     description: |-
                       How long a worker may hold a record before it is redelivered, for example `45s`. By default,
-                      brokers allow `15s` to `1m`.
+                      brokers allow `15s` to `12h`.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
@@ -610,7 +610,7 @@ spec:
                   lockDuration:
                     description: |-
                       How long a worker may hold a record before it is redelivered, for example `45s`. By default,
-                      brokers allow `15s` to `1m`.
+                      brokers allow `15s` to `12h`.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string

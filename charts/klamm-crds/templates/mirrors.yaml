@@ -49,6 +49,21 @@ spec:
           spec:
             description: Desired state of a Mirror.
             properties:
+              accept:
+                description: >-
+                  What a cut-over may do to groups and records. It waits for any other, which the
+                  status names with its count.
+                items:
+                  description: Something that a cut-over would move, repeat or leave behind.
+                  enum:
+                  - GroupMoves
+                  - GroupNotMirrored
+                  - JobsRepeat
+                  - RecordsLeftBehind
+                  - UnreadRecords
+                  type: string
+                maxItems: 16
+                type: array
               acls:
                 default: false
                 description: |-
@@ -60,7 +75,7 @@ spec:
                 description: "An older spelling: true means `existing: Adopt`."
                 type: boolean
               clusterRef:
-                description: The Cluster that receives the copy. Immutable.
+                description: The Cluster that receives the copy. Immutable once the mirror exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -128,7 +143,7 @@ spec:
                 default: false
                 description: |-
                   Whether records that the source deletes are deleted here too. Otherwise only this cluster's
-                  retention applies.
+                  retention applies, except in the repartition topics of Kafka Streams.
                 type: boolean
               groups:
                 description: >-

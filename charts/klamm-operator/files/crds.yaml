@@ -2954,7 +2954,7 @@ spec:
                   lockDuration:
                     description: |-
                       How long a worker may hold a record before it is redelivered, for example `45s`. By default,
-                      brokers allow `15s` to `1m`.
+                      brokers allow `15s` to `12h`.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
@@ -3404,7 +3404,7 @@ spec:
                   lockDuration:
                     description: |-
                       How long a worker may hold a record before it is redelivered, for example `45s`. By default,
-                      brokers allow `15s` to `1m`.
+                      brokers allow `15s` to `12h`.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
@@ -3671,7 +3671,9 @@ spec:
                     minLength: 1
                     type: string
                   serviceAccountName:
-                    description: The ServiceAccount, for that type. Defaults to the resource's name. Immutable.
+                    description: >-
+                      The ServiceAccount, for that type. Defaults to the resource's name. Immutable
+                      once the user exists.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9][a-z0-9.-]*$
@@ -3681,7 +3683,7 @@ spec:
                       `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
                       `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
                       such as an OAuth subject. `ServiceAccount`: the token of a pod in this namespace, for
-                      `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable.
+                      `User:system:serviceaccount:NAMESPACE:NAME`; a ConfigMap takes the place of the Secret. Immutable once the user exists.
                     enum:
                     - SCRAM
                     - TLS
@@ -3692,7 +3694,7 @@ spec:
                 - type
                 type: object
               clusterRef:
-                description: The Cluster that the user belongs to. Immutable.
+                description: The Cluster that the user belongs to. Immutable once the user exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -3814,7 +3816,9 @@ spec:
                     type: integer
                 type: object
               secretName:
-                description: Name of the generated Secret. Defaults to the resource's name. Immutable.
+                description: >-
+                  Name of the generated Secret. Defaults to the resource's name. Immutable once
+                  the user exists.
                 maxLength: 253
                 minLength: 1
                 pattern: ^[a-z0-9][a-z0-9.-]*$
@@ -3842,7 +3846,7 @@ spec:
               username:
                 description: |-
                   The user name in Kafka. Defaults to the resource's name. Outside the Cluster's namespace,
-                  it is prefixed with the namespace and a dot. Immutable.
+                  it is prefixed with the namespace and a dot. Immutable once the user exists.
                 maxLength: 255
                 minLength: 1
                 pattern: >-
@@ -4277,6 +4281,21 @@ spec:
           spec:
             description: Desired state of a Mirror.
             properties:
+              accept:
+                description: >-
+                  What a cut-over may do to groups and records. It waits for any other, which the
+                  status names with its count.
+                items:
+                  description: Something that a cut-over would move, repeat or leave behind.
+                  enum:
+                  - GroupMoves
+                  - GroupNotMirrored
+                  - JobsRepeat
+                  - RecordsLeftBehind
+                  - UnreadRecords
+                  type: string
+                maxItems: 16
+                type: array
               acls:
                 default: false
                 description: |-
@@ -4288,7 +4307,7 @@ spec:
                 description: "An older spelling: true means `existing: Adopt`."
                 type: boolean
               clusterRef:
-                description: The Cluster that receives the copy. Immutable.
+                description: The Cluster that receives the copy. Immutable once the mirror exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -4356,7 +4375,7 @@ spec:
                 default: false
                 description: |-
                   Whether records that the source deletes are deleted here too. Otherwise only this cluster's
-                  retention applies.
+                  retention applies, except in the repartition topics of Kafka Streams.
                 type: boolean
               groups:
                 description: >-
