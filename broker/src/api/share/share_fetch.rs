@@ -208,6 +208,8 @@ impl Fetch<'_> {
                 read.demand.size.fetched(ctx.now().tick);
                 // A worker is silent while it runs a job, and its locks would end with its connection.
                 ctx.context.next_request.allow_silence(session::lock_duration(ctx, key));
+            } else if request.max_records > 0 {
+                read.demand.size.found_nothing(ctx.now().tick);
             }
             if let Some(size) = sessions().fetch_size(key) {
                 *size = read.demand.size;

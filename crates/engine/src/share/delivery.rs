@@ -10,7 +10,8 @@
 //! | The worker closes, again | Yes, as a crash | Waits for its backoff, and at least 1, 4, 16 seconds and so on |
 //! | The worker gives it back untried | No | Is ready the first time, and then waits 1, 4, 16 seconds and so on |
 //!
-//! A job fails when an attempt that counts was its last.
+//! A job fails when an attempt that counts was its last. A crash on the last attempt counts only if the job was
+//! delivered alone, so that no job fails because of another.
 
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ pub(super) struct History {
     pub(super) deliveries: i16,
     /// How often a worker has closed with it.
     pub(super) closes: u8,
-    /// Whether the last attempt that counted ended in a crash.
+    /// Whether a worker has crashed with it since it was last released.
     pub(super) has_crashed: bool,
 }
 
@@ -65,16 +66,23 @@ impl History {
             _ => Duration::ZERO,
         };
         match ending {
+            _ if self.is_crash(ending) => self.crash(close_wait, policy),
             Ending::Accepted => Fate::Done,
             Ending::Rejected => Fate::Failed(Cause::Rejected),
-            Ending::Released => self.count_attempt(false, close_wait, policy),
-            Ending::Crashed => self.count_attempt(true, close_wait, policy),
-            Ending::Closed if self.closes > 1 => self.count_attempt(true, close_wait, policy),
-            Ending::Closed | Ending::GivenBack => {
+            Ending::Released => {
+                self.has_crashed = false;
+                self.count_attempt(close_wait, policy)
+            }
+            Ending::Crashed | Ending::Closed | Ending::GivenBack => {
                 self.deliveries -= 1;
                 Fate::Retry(close_wait)
             }
         }
+    }
+
+    /// Whether the attempt that has just ended so counts as a crash.
+    pub(super) fn is_crash(self, ending: Ending) -> bool {
+        ending == Ending::Crashed || (ending == Ending::Closed && self.closes > 1)
     }
 
     /// Whether the next attempt must be the only one in its fetch: it is the last, and another job may have caused the crash before it.
@@ -89,8 +97,17 @@ impl History {
         Duration::from_secs(seconds).min(CLOSE_WAIT_MAX)
     }
 
-    fn count_attempt(&mut self, is_crash: bool, wait_min: Duration, policy: &Policy) -> Fate {
-        self.has_crashed = is_crash;
+    fn crash(&mut self, wait_min: Duration, policy: &Policy) -> Fate {
+        let is_last = i32::from(self.deliveries) >= policy.delivery_limit;
+        let was_alone = std::mem::replace(&mut self.has_crashed, true);
+        if is_last && !was_alone {
+            self.deliveries -= 1;
+            return Fate::Retry(wait_min);
+        }
+        self.count_attempt(wait_min, policy)
+    }
+
+    fn count_attempt(&self, wait_min: Duration, policy: &Policy) -> Fate {
         match i32::from(self.deliveries) {
             count if count >= policy.delivery_limit => Fate::Failed(Cause::DeliveryLimit),
             count => Fate::Retry(policy.backoff_after(count).max(wait_min)),
@@ -119,12 +136,16 @@ mod tests {
             (&[Released, Crashed], retry(4), true),
             (&[Crashed, Released], retry(4), false),
             (&[Crashed, Crashed, Crashed], exhausted, true),
+            (&[Released, Released, Crashed], retry(0), true),
+            (&[Released, Released, Crashed, Crashed], exhausted, true),
+            (&[Released, Released, Crashed, Released], exhausted, false),
             (&[Closed], retry(0), false),
             (&[Released, Released, Closed], retry(0), false),
             (&[Closed, Closed], retry(2), false),
             (&[Closed, Closed, Closed], retry(4), true),
             (&[Closed, Closed, Closed, Closed], exhausted, true),
-            (&[Closed, Released, Released, Closed], exhausted, true),
+            (&[Closed, Released, Released, Closed], retry(1), true),
+            (&[Closed, Released, Released, Closed, Closed], exhausted, true),
             (&[GivenBack], retry(0), false),
             (&[GivenBack; 5], retry(64), false),
             (&[GivenBack; 300], retry(900), false),

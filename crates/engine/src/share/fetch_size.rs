@@ -1,6 +1,6 @@
 //! Sizes a worker's fetches, so that it finishes them within their locks.
 //!
-//! The size starts at one record, grows while the worker keeps up, and starts anew after a crash.
+//! The size starts at one record, grows while the worker keeps up, and starts anew after a crash or a pause.
 
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use std::time::Duration;
 const LOCK_FRACTION: u32 = 3;
 /// The first jobs may be quicker than the rest, so a fetch is at most this many times as large as the last.
 const GROWTH_MAX: i64 = 4;
+/// After this long without jobs, the pace of the earlier ones says little about the next.
+const IDLE_MAX: Duration = Duration::from_secs(5);
 
 /// The most records for one fetch of a share session.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +45,13 @@ impl FetchSize {
     pub fn fetched(&mut self, now: Duration) {
         if self.finished > 0 || self.working_since.is_none() {
             self.renewed(now);
+        }
+    }
+
+    /// Notes that there were no records for the worker.
+    pub fn found_nothing(&mut self, now: Duration) {
+        if self.working_since.is_some_and(|since| now.saturating_sub(since) >= IDLE_MAX) {
+            self.records = 1;
         }
     }
 
@@ -98,6 +107,17 @@ mod tests {
                 size.finished(expected, LOCK, now);
             }
         }
+    }
+
+    #[test]
+    fn a_pause_starts_the_size_anew() {
+        let mut size = FetchSize::new(Duration::ZERO);
+        size.fetched(Duration::ZERO);
+        size.finished(1, LOCK, Duration::ZERO);
+        size.found_nothing(Duration::from_secs(4));
+        assert_eq!(size.records(), 4);
+        size.found_nothing(Duration::from_secs(5));
+        assert_eq!(size.records(), 1);
     }
 
     #[test]

@@ -262,10 +262,9 @@ impl SharePartition {
         let mut has_crashed = false;
         self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
             if run.is_locked_by(member) {
-                let counted = run.history.deliveries;
                 outcomes.released += run.len();
                 run.end_attempt(ending, &policy, outcomes, now);
-                has_crashed |= run.history.deliveries == counted;
+                has_crashed |= run.history.is_crash(ending);
             }
         });
         if has_crashed {
@@ -283,13 +282,13 @@ impl SharePartition {
         self.runs.iter().any(|it| matches!(it.state, State::Acquired { .. }))
     }
 
-    /// Whether [`Self::restore`] would start a wait anew, even one that has already ended.
+    /// Whether [`Self::restore`] would start a wait anew, even one that has already ended, or forget a crash.
     pub fn remembers_waits(&self) -> bool {
         let has_undelivered =
             self.runs.last().is_some_and(|it| it.offsets.start < self.arrivals.end());
         (!self.policy.backoff.is_zero() && self.in_flight() > 0)
             || (!self.policy.delay.is_zero() && has_undelivered)
-            || self.runs.iter().any(|it| it.history.closes > 0)
+            || self.runs.iter().any(|it| it.history.closes > 0 || it.history.has_crashed)
     }
 
     /// Ends the locks, backoffs and delay that are due.

@@ -217,17 +217,17 @@ fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
     let (mut p, log, mut model) =
         (new_partition(), log(&[0, 10, 20, 30]), [(Model::Available, 0); 40]);
     let released = |count| if count < 3 { Model::Available } else { Model::Archiving };
+    let mut was_alone = [false; 40];
+    let mut has_crashed = [false; 40];
     for (now, (action, member, offset_or_limit, types)) in (0..).zip(steps) {
         if action < 2 {
-            for (first, last, count) in fetch(
-                &mut p,
-                &log,
-                limits(MEMBERS[member], offset_or_limit as i64, action == 0),
-                now,
-            ) {
-                for entry in &mut model[first as usize..=last as usize] {
-                    assert_eq!(*entry, (Model::Available, count - 1));
-                    *entry = (Model::Locked(member, now + 10), count);
+            let limits = limits(MEMBERS[member], offset_or_limit as i64, action == 0);
+            let ranges = fetch(&mut p, &log, limits, now);
+            for &(first, last, count) in &ranges {
+                for offset in first as usize..=last as usize {
+                    assert_eq!(model[offset], (Model::Available, count - 1));
+                    model[offset] = (Model::Locked(member, now + 10), count);
+                    was_alone[offset] = ranges.len() == 1 && first == last;
                 }
             }
         } else {
@@ -239,9 +239,9 @@ fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
                 entries.iter().all(|it| matches!(it.0, Model::Locked(owner, _) if owner == member));
             let batch = (start_offset as i64, (start_offset + types.len() - 1) as i64, &types[..]);
             assert_eq!(ack(&mut p, MEMBERS[member], batch, now), is_valid);
-            for ((state, count), kind) in
-                entries.iter_mut().zip(&types[ignored..]).filter(|_| is_valid)
-            {
+            let acknowledged = entries.iter_mut().zip(&types[ignored..]).filter(|_| is_valid);
+            for (offset, ((state, count), kind)) in (start_offset + ignored..).zip(acknowledged) {
+                has_crashed[offset] &= *kind != 2;
                 let outcomes = [
                     Model::Complete,
                     released(*count),
@@ -255,7 +255,11 @@ fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
         let snapshot = Snapshot::from_rows(p.snapshot().rows()).unwrap();
         for (offset, (state, count)) in (0..).zip(&mut model) {
             if matches!(*state, Model::Locked(_, until) if until <= now) {
+                if !std::mem::replace(&mut has_crashed[offset as usize], true) && *count == 3 {
+                    *count -= 1;
+                }
                 *state = released(*count);
+                assert!(*state != Model::Archiving || was_alone[offset as usize]);
             }
             let stored = snapshot.ranges.iter().find(|it| it.offsets.contains(&offset));
             let expected = match state {
