@@ -8,9 +8,10 @@ use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, ProblemReason,
 };
 use engine::mirror::Selection;
+use error_report::ErrorReport;
 
 use super::status::{self, PROBLEM_GRACE, Progress, find_problem};
-use super::{Target, definition_of, describe, set_state, state_of};
+use super::{Target, definition_of, describe, set_state, spec_of, state_of};
 use crate::failure::Failure;
 use crate::options::duration;
 use crate::output::{self, Format, FormatParser, pluralize};
@@ -303,7 +304,11 @@ fn preview_loss(mirror: &DescribedMirror) -> String {
     for problem in mirror.problems.iter().filter(|problem| {
         !ProblemReason::parse(&problem.reason).is_some_and(ProblemReason::is_wait)
     }) {
-        output::warning(output::printable(&format!("{}: {}", problem.reason, problem.message)));
+        // The hints of hazards are for a cut-over, and need the source.
+        let is_hazard = ProblemReason::parse_hazard(&problem.reason).is_some();
+        let report = ErrorReport::parse(&problem.message);
+        let message: &str = if is_hazard { &report.message } else { &problem.message };
+        output::warning(output::printable(&format!("{}: {message}", problem.reason)));
     }
     if !mirror.unexamined.is_empty() {
         output::warning(output::printable(&format!(
@@ -311,10 +316,15 @@ fn preview_loss(mirror: &DescribedMirror) -> String {
             mirror.unexamined.join(", ")
         )));
     }
-    if mirror.group_count > 0 && mirror.groups_age_ms >= 0 {
+    let repeated = match mirror.groups_age_ms {
+        ms @ 0.. if mirror.group_count > 0 => Some(format!("their last {} s", ms / 1000 + 1)),
+        _ => spec_of(mirror)
+            .filter(|spec| !spec.groups.is_empty())
+            .map(|_| "an unknown amount".to_owned()),
+    };
+    if let Some(repeated) = repeated {
         output::note(format_args!(
-            "groups would repeat their last {} s, and queues also the finished jobs behind an unfinished one",
-            mirror.groups_age_ms / 1000 + 1
+            "groups would repeat {repeated}, and queues also the finished jobs behind an unfinished one"
         ));
     }
     let records = pluralize(mirror.lag_records.unsigned_abs() as usize, "record");

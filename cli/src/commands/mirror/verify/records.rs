@@ -6,7 +6,9 @@ use std::ops::Range;
 use client::admin::OffsetSpec;
 use client::mirror_source::SettingsKind;
 use client::{Isolation, TopicPartition};
-use engine::mirror::{BatchMatch, KeyDifference, LastValues, compare_batches};
+use engine::mirror::{
+    BatchMatch, KeyDifference, LastValues, compare_batches, is_repartition_topic,
+};
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
 use wire::describe_mirrors::response::MirroredPartition;
@@ -216,6 +218,7 @@ impl Verification<'_> {
                 source.start - 1
             ))
         } else if source.start < copy.start.min(source.end)
+            && !is_repartition_topic(&task.name.topic)
             && !self.has_expired(task, copy.start.min(source.end)).await?
         {
             Err(format!(
