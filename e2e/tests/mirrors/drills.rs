@@ -90,7 +90,7 @@ fn a_drill_does_not_apply_the_standbys_retention_or_group_settings_to_the_primar
     follow(&west, &east, "--follow-log-start --wait")?;
     west.run_klamm("group alter workers -c share.delivery.count.limit=3")?;
     await_expiry(&west, "orders")?;
-    west.run_klamm("mirror reverse m")?;
+    west.run_klamm("mirror reverse m --accept RecordsLeftBehind")?;
     west.produce("orders", "new\n")?;
     west.run_klamm("topic alter orders -c retention.ms=5400000")?;
     assert_prints(
@@ -109,7 +109,7 @@ fn a_reversal_includes_the_topics_that_no_longer_match() -> Result<()> {
         "mirror create m --replace --source {} --topics other",
         east.bootstrap()
     ))?;
-    west.run_klamm("mirror reverse m")?;
+    west.run_klamm("mirror reverse m --accept GroupNotMirrored")?;
     assert!(error(east.produce("orders", "x\n")).contains("mirror m"));
     Ok(())
 }
@@ -120,7 +120,7 @@ fn unread_records_that_the_returning_primary_has_deleted_are_copied_by_a_repair(
     west.run_klamm("mirror failover m --yes")?;
     east.run_klamm("topic trim orders --before end --yes")?;
     follow(&east, &west, "--adopt-existing")?;
-    wait_for(&east, "mirror status m", "group shop has not read offsets 2 to 2 of orders-0")?;
+    wait_for(&east, "mirror status m", "group shop would skip 1 record")?;
     assert_prints(
         &east,
         "mirror repair m --topic orders --partition 0 --yes",

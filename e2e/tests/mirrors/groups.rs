@@ -146,7 +146,7 @@ fn a_copied_queue_names_its_repeats_and_counts_no_losses_of_its_own() -> Result<
     source.produce("jobs", "1\n0\n0\n")?;
     source.command(WORK)?.args(["-c3", "--exec", "exit $(cat)"]).output()?;
     follow(&copy, &source, "--wait")?;
-    wait_for(&copy, "mirror status m", "queue workers repeats 2 finished job(s)")?;
+    wait_for(&copy, "mirror status m", "queue workers would repeat 2 finished job(s)")?;
     copy.run_klamm("topic alter jobs -c retention.ms=1")?;
     wait_for(&copy, "group describe workers -o json", "\"ready\": 0")?;
     assert_prints(&copy, "group describe workers -o json", &["\"expired\": 0"]);

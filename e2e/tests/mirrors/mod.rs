@@ -5,6 +5,7 @@
 mod apis;
 mod drills;
 mod groups;
+mod hazards;
 mod kafka;
 mod parts;
 mod schemas;
@@ -205,7 +206,7 @@ fn a_strict_topic_resource_keeps_the_mirrored_retention() -> Result<()> {
     let manifest = format!(
         "{head} Cluster\nmetadata: {{name: demo}}\nspec: {{replicas: 1, storage: {{size: 1Gi}}}}\n---\n\
          {head} Topic\nmetadata: {{name: orders}}\nspec: {{{cluster}, partitions: 1, configPolicy: Strict}}\n---\n\
-         {head} Mirror\nmetadata: {{name: m}}\nspec: {{{cluster}, source: {{bootstrap: '{}'}}, topics: [orders], state: CutOver}}\n",
+         {head} Mirror\nmetadata: {{name: m}}\nspec: {{{cluster}, source: {{bootstrap: '{}'}}, topics: [orders], groups: [shop], state: CutOver}}\n",
         source.bootstrap()
     );
     let (mut up, address) =

@@ -54,6 +54,38 @@ fn a_closed_output_a_stop_and_a_prompt_use_no_attempt() -> Result<()> {
 }
 
 #[test]
+fn a_command_that_exceeds_its_time_is_ended_with_its_children_and_uses_an_attempt() -> Result<()> {
+    let cluster = two_queues("")?;
+    cluster.produce("jobs", "1\n")?;
+    // The output stays open as long as any of these processes runs.
+    let script = "case $JOB_DELIVERY_COUNT in 1) sleep 600;; 2) trap '' TERM; sleep 600 & wait;; esac; echo $JOB_DELIVERY_COUNT";
+    let worker =
+        ["consume", "jobs", "-gworkers", "--queue", "-e", "--job-timeout=1s", "--exec", script];
+    assert_eq!(cluster.klamm(&worker)?, "3\n");
+    Ok(())
+}
+
+#[test]
+fn a_worker_outlasts_an_outage_that_is_longer_than_its_timeout() -> Result<()> {
+    let mut cluster = two_queues("")?;
+    cluster.produce("jobs", "1\n")?;
+    let mut worker =
+        cluster.command("consume jobs -gworkers --queue -c2 --timeout 2s --exec cat")?;
+    let mut worker = Process::start_logged("worker", &mut worker)?;
+    wait_until("the first job is done", TIMEOUT, || {
+        Ok((describe(&cluster, "workers").is_ok_and(|it| it["jobs"][0]["accepted"] == 1))
+            .then_some(()))
+    })?;
+    cluster.kill(1)?;
+    std::thread::sleep(Duration::from_secs(5));
+    cluster.start_broker(1)?;
+    cluster.wait_until_ready(1)?;
+    cluster.produce("jobs", "2\n")?;
+    assert!(worker.wait(TIMEOUT)?.success(), "{}", worker.log());
+    worker.wait_for("still trying").map(drop)
+}
+
+#[test]
 fn every_worker_of_a_small_group_gets_every_partition() -> Result<()> {
     let cluster = two_queues("-p3")?;
     let mut command = cluster.command("consume jobs -gworkers --queue")?;

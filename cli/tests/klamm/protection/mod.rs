@@ -46,6 +46,36 @@ fn topic_that_the_operator_has_recreated_is_swapped_back() {
 }
 
 #[test]
+fn a_swap_counts_what_it_hides_and_waits_for_readers() {
+    let up = Up::with(&cluster("deletedTopicRetention: 1d"));
+    up.ok("topic create orders");
+    up.ok_with("produce orders", "old\n");
+    up.ok("topic delete orders");
+    up.ok("topic create orders");
+    up.ok_with("produce orders", "1\n2\n3\n");
+    assert_refused(&up, "topic undelete orders", "with 3 records");
+    let reader = Background::start(&mut up.command("consume orders -g shop -n 4"), "");
+    eventually("the group reads", || up.ok("group list").contains("Stable"));
+    assert_refused(&up, "topic undelete orders --swap", "place in the deleted one: shop");
+    up.ok_with("produce orders", "4\n");
+    eventually("the group has left", || up.ok("group list").contains("Empty"));
+    drop(reader);
+    assert!(up.ok("topic undelete orders --swap --dry-run").contains("with 4 records"));
+}
+
+#[test]
+fn a_reserved_name_is_not_created_automatically() {
+    let settings =
+        "config: {auto.create.topics.enable: 'true', klamm.deleted.topic.reserve.name: 'true'}";
+    let up = Up::with(&cluster(&format!("deletedTopicRetention: 1d, {settings}")));
+    up.ok_with("produce orders", "old\n");
+    up.ok("topic delete orders");
+    assert_ne!(up.run_with("produce orders --timeout 1s", "new\n").code, 0);
+    up.ok("topic purge orders");
+    up.ok_with("produce orders", "new\n");
+}
+
+#[test]
 fn topic_that_is_protected_from_clients_names_its_owner() {
     let up = Up::with(&(cluster("") + &topic("protectFromClients: true")));
     up.wait_for("Topic default/orders Created");
@@ -154,6 +184,28 @@ fn a_team_cannot_exceed_its_limits_with_deleted_topics() {
     eventually("the Topic is refused", || {
         up.ok("get topics -o json").contains("after their deletion")
     });
+}
+
+#[test]
+fn an_undelete_counts_toward_a_teams_limits() {
+    let cluster = cluster(
+        "deletedTopicRetention: 1d, allowedNamespaces: {from: Names, names: [lab]}, authorization: {superUsers: ['User:ANONYMOUS'], \
+         namespaces: [{name: lab, resources: [lab.*], limits: {topics: 1}}]}",
+    );
+    let topic = |name: &str, fields: &str| {
+        let spec =
+            format!("clusterRef: {{name: demo, namespace: default}}, partitions: 1, {fields}");
+        document("Topic", &format!("name: {name}, namespace: lab"), &spec)
+    };
+    let up = Up::with_brokers(8, &(cluster.clone() + &topic("lab.a", "")));
+    up.wait_for("Topic lab/lab.a Created");
+    up.ok_with("produce lab.a", "1\n");
+    write(&up.file(), &(cluster.clone() + &topic("lab.a", "paused: true")));
+    up.wait_for("Topic lab/lab.a Paused");
+    up.ok("topic delete lab.a");
+    up.ok("topic create lab.b");
+    write(&up.file(), &(cluster + &topic("lab.a", "undelete: true")));
+    up.wait_for("Topic lab/lab.a LimitExceeded");
 }
 
 #[test]
