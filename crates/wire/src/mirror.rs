@@ -336,7 +336,7 @@ impl MirrorSpec {
                 "follow.log.start" => spec.follow_log_start = value.parse().map_err(|_| key)?,
                 "adopt.existing" => spec.adopt_existing = value.parse().map_err(|_| key)?,
                 "accept" => {
-                    _ = spec.accepted.insert(ProblemReason::parse_hazard(value).ok_or(key)?)
+                    _ = spec.accepted.insert(ProblemReason::parse_hazard(value).ok_or(key)?);
                 }
                 _ => return Err(key),
             }

@@ -318,7 +318,7 @@ fn reset_conditions(
     }
     match phase {
         Some(ResetPhase::Complete) => {
-            writer.set(list, RESET_COMPLETE, True, R::ResetComplete, message)
+            writer.set(list, RESET_COMPLETE, True, R::ResetComplete, message);
         }
         Some(ResetPhase::Planned) => {
             writer.set(list, RESET_COMPLETE, False, R::ResetPlanned, "dry run");
