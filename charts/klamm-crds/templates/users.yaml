@@ -420,6 +420,9 @@ spec:
                 description: The principal that this resource manages.
                 maxLength: 512
                 type: string
+              revoked:
+                description: Whether the login was revoked because the User is no longer permitted.
+                type: boolean
               secretName:
                 description: The Secret with the credential and client settings.
                 maxLength: 253

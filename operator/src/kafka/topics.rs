@@ -74,11 +74,13 @@ pub(crate) async fn sizes(
 /// Returns the former name and the size of each deleted topic that can still come back.
 pub(crate) async fn deleted_sizes(admin: &Admin) -> Result<Vec<(String, TopicSize)>, AdminError> {
     let topics = admin.deleted_topics().await?.topics;
-    let sizes = topics.iter().map(|it| {
-        let retention_bytes = (it.retention_bytes >= 0).then_some(it.retention_bytes);
-        (it.name.to_string(), TopicSize { partitions: it.partitions, retention_bytes })
-    });
-    Ok(sizes.collect())
+    Ok(topics.iter().map(|it| (it.name.to_string(), deleted_size(it))).collect())
+}
+
+/// Returns the size that a deleted topic would have on its return.
+pub(crate) fn deleted_size(topic: &client::admin::protection::DeletedTopic) -> TopicSize {
+    let retention_bytes = (topic.retention_bytes >= 0).then_some(topic.retention_bytes);
+    TopicSize { partitions: topic.partitions, retention_bytes }
 }
 
 /// Whether any partition has records in the bucket.

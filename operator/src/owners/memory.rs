@@ -48,7 +48,9 @@ pub(super) fn of(resource: &Resource) -> Option<String> {
 
 /// Returns the resource with `memory` in its status, if that was lost.
 pub(super) fn restore(resource: &Resource, memory: &str) -> Option<Resource> {
-    if !is_blank(resource) {
+    let is_revoked =
+        matches!(resource, Resource::User(it) if it.status.as_ref().is_some_and(|it| it.revoked));
+    if is_revoked || !is_blank(resource) {
         return None;
     }
     let mut value = resource.to_json();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crds::conditions::{self, READY};
 use crds::resource::cluster_key;
 use crds::user::UserReason;
 use crds::{Cluster, Kind, Resource, User, UserStatus};
@@ -138,8 +139,18 @@ fn with_standing(plan: Plan, user: &User, standing: Standing<'_>) -> Plan {
             UserReason::ClusterNotReady,
             "waiting for the brokers to confirm that the user name is free",
         )),
+        (Plan::Delete { must_revoke: false }, Standing::Unknown) if may_have_lost_status(user) => {
+            let message = "waiting for the brokers to say whether the user has a login";
+            Plan::Reject(Problem::new(UserReason::ClusterNotReady, message))
+        }
         (plan, _) => plan,
     }
+}
+
+/// Whether nothing but the brokers' absence has been recorded since the status was empty.
+fn may_have_lost_status(user: &User) -> bool {
+    let ready = user.status.as_ref().and_then(|it| conditions::get(&it.conditions, READY));
+    ready.is_none_or(|it| it.reason == UserReason::ClusterNotReady.as_str())
 }
 
 /// Everything besides time and Secrets that a User's result depends on.
@@ -165,6 +176,7 @@ impl PlanExecutor<'_> {
         match plan {
             Plan::Claim => {
                 self.status.principal = Some(self.credentials.user.principal());
+                self.status.revoked = false;
                 Err(Problem::new(UserReason::Syncing, "creating the user"))
             }
             Plan::Sync(access) => self.sync(access).await,
@@ -206,6 +218,7 @@ impl PlanExecutor<'_> {
         }
         *self.user_state = UserState::default();
         (self.status.principal, self.status.not_after) = (None, None);
+        self.status.revoked = true;
         Ok(())
     }
 }

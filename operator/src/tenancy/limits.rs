@@ -53,11 +53,12 @@ impl<'a> Budget<'a> {
     }
 
     /// Checks that the spec of `topic` fits in the budget. `existing` has the topics that
-    /// [count](Self::counts).
+    /// [count](Self::counts). A topic that is `returning` from its deletion counts with that size, if it is larger.
     pub(crate) fn check(
         &self,
         topic: &Topic,
         existing: &BTreeMap<String, TopicSize>,
+        returning: Option<TopicSize>,
     ) -> Result<(), String> {
         let topics = self.resources.in_cluster(&self.cluster).filter(|(key, resource)| {
             key.kind == Kind::Topic
@@ -70,10 +71,11 @@ impl<'a> Budget<'a> {
         let mut used = existing.values().map(amounts).fold([0; 3], add);
         for (_, resource) in topics {
             let Resource::Topic(other) = resource.as_ref() else { continue };
-            let result = self.grow(used, other, existing.get(&other.topic_name()));
+            let current = existing.get(&other.topic_name());
             if other.metadata.name == topic.metadata.name {
-                return result.map(drop);
+                return self.grow(used, other, current, returning).map(drop);
             }
+            let result = self.grow(used, other, current, None);
             if let Some(grown) = result.ok().filter(|_| !other.spec.paused) {
                 used = grown;
             }
@@ -115,18 +117,28 @@ impl<'a> Budget<'a> {
         used: Amounts,
         topic: &Topic,
         current: Option<&TopicSize>,
+        returning: Option<TopicSize>,
     ) -> Result<Amounts, String> {
         let namespace = &self.grant.name;
         let limits @ [_, _, bytes] = self.amounts_max();
         let missing = |field: &str| {
             format!("namespace {namespace} has limits on its topics; hint: set spec.{field}")
         };
-        let partitions = match topic.spec.partitions.max(current.map(|it| it.partitions)) {
+        if bytes.is_some() && returning.is_some_and(|it| it.retention_bytes.is_none()) {
+            return Err(format!(
+                "namespace {namespace} has limits on its topics, and the deleted topic has no retention.bytes; hint: ask \
+                 the Cluster's team to undelete it"
+            ));
+        }
+        let base = returning.as_ref().or(current);
+        let partitions = match topic.spec.partitions.max(base.map(|it| it.partitions)) {
             Some(partitions) => partitions,
             None if limits[1..].iter().any(Option::is_some) => return Err(missing("partitions")),
             None => 0,
         };
-        let desired = TopicSize { partitions, retention_bytes: retention_bytes(topic, current) };
+        let returning_bytes = returning.and_then(|it| it.retention_bytes).unwrap_or(0);
+        let retention_bytes = retention_bytes(topic, base).map(|it| it.max(returning_bytes));
+        let desired = TopicSize { partitions, retention_bytes };
         if bytes.is_some() && desired.retention_bytes.is_none() && current != Some(&desired) {
             return Err(missing("retention.bytes, and leave it out of unmanagedConfig"));
         }

@@ -10,6 +10,7 @@ use crds::topic::TopicReason;
 use crds::{Kind, Topic, TopicStatus};
 
 use super::{Observed, Step};
+use crate::kafka::topics::{self, TopicSize};
 use crate::kafka::{AdminError, TopicDescription};
 use crate::now::{Now, rfc3339};
 
@@ -17,7 +18,7 @@ use crate::now::{Now, rfc3339};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptTopic {
     id: Uuid,
-    partitions: i32,
+    size: TopicSize,
     records: i64,
     purge_at_ms: i64,
     /// Whether it can come back without hiding records.
@@ -50,7 +51,7 @@ pub(super) async fn observe(
             };
             return Ok(Some(KeptTopic {
                 id: candidate.topic_id,
-                partitions: candidate.partitions,
+                size: topics::deleted_size(candidate),
                 records: preview.records,
                 purge_at_ms: candidate.purge_at_ms,
                 can_return,
@@ -73,16 +74,9 @@ fn is_own(topic: &Topic, deleted: &DeletedTopic) -> bool {
     }
 }
 
-/// Refuses an undelete that would bring back more partitions than the spec, by which limits are checked, has.
-pub(super) fn check_size(topic: &Topic, observed: &Observed) -> Result<(), String> {
-    match observed.kept.as_ref().filter(|_| step(topic, observed).is_some()) {
-        Some(KeptTopic { partitions, .. }) if topic.spec.partitions < Some(*partitions) => {
-            Err(format!(
-                "the deleted topic has {partitions} partitions, which count toward the namespace's limits; hint: set spec.partitions to that"
-            ))
-        }
-        Some(_) | None => Ok(()),
-    }
+/// Returns the size of the topic that is about to be undeleted.
+pub(super) fn returning_size(topic: &Topic, observed: &Observed) -> Option<TopicSize> {
+    step(topic, observed).and(observed.kept.as_ref()).map(|it| it.size)
 }
 
 /// Whether a topic has never had a record.

@@ -51,11 +51,9 @@ pub async fn observe(
             && (upcoming.is_some() || super::plan::may_grow(topic, &observed))
         {
             let existing = topics::sizes(&admin, |name| budget.counts(name)).await?;
-            observed.over_limit = kept::check_size(topic, &observed)
-                .and_then(|()| budget.check(topic, &existing))
-                .err();
-            let is_undelete = kept::step(topic, &observed).is_some();
-            if observed.topic.is_none() && !is_undelete && observed.over_limit.is_none() {
+            let returning = kept::returning_size(topic, &observed);
+            observed.over_limit = budget.check(topic, &existing, returning).err();
+            if observed.topic.is_none() && returning.is_none() && observed.over_limit.is_none() {
                 observed.over_limit =
                     budget.check_kept(&topics::deleted_sizes(&admin).await?).err();
             }

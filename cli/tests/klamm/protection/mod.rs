@@ -188,15 +188,8 @@ fn a_team_cannot_exceed_its_limits_with_deleted_topics() {
 
 #[test]
 fn an_undelete_counts_toward_a_teams_limits() {
-    let cluster = cluster(
-        "deletedTopicRetention: 1d, allowedNamespaces: {from: Names, names: [lab]}, authorization: {superUsers: ['User:ANONYMOUS'], \
-         namespaces: [{name: lab, resources: [lab.*], limits: {topics: 1}}]}",
-    );
-    let topic = |name: &str, fields: &str| {
-        let spec =
-            format!("clusterRef: {{name: demo, namespace: default}}, partitions: 1, {fields}");
-        document("Topic", &format!("name: {name}, namespace: lab"), &spec)
-    };
+    let cluster = shared_cluster("lab", "topics: 1");
+    let topic = |name, fields: &str| of_lab("Topic", name, &format!("partitions: 1, {fields}"));
     let up = Up::with_brokers(8, &(cluster.clone() + &topic("lab.a", "")));
     up.wait_for("Topic lab/lab.a Created");
     up.ok_with("produce lab.a", "1\n");
@@ -206,6 +199,61 @@ fn an_undelete_counts_toward_a_teams_limits() {
     up.ok("topic create lab.b");
     write(&up.file(), &(cluster + &topic("lab.a", "undelete: true")));
     up.wait_for("Topic lab/lab.a LimitExceeded");
+}
+
+/// A Cluster that accepts these namespaces, and gives `lab` these limits.
+fn shared_cluster(names: &str, limits: &str) -> String {
+    cluster(&format!(
+        "deletedTopicRetention: 1d, allowedNamespaces: {{from: Names, names: [{names}]}}, authorization: \
+         {{superUsers: ['User:ANONYMOUS'], namespaces: [{{name: lab, resources: [lab.*], limits: {{{limits}}}}}]}}"
+    ))
+}
+
+fn of_lab(kind: &str, name: &str, fields: &str) -> String {
+    let spec = format!("clusterRef: {{name: demo, namespace: default}}, {fields}");
+    document(kind, &format!("name: {name}, namespace: lab"), &spec)
+}
+
+#[test]
+fn an_undelete_counts_with_the_size_that_the_topic_had() {
+    let cluster = shared_cluster("lab", "retainedBytes: 100Mi");
+    let topic = |fields: &str| of_lab("Topic", "lab.a", &format!("partitions: 1, {fields}"));
+    let up = Up::with_brokers(8, &(cluster.clone() + &topic("retention: {bytes: 100Mi}")));
+    up.wait_for("Topic lab/lab.a Created");
+    up.ok_with("produce lab.a", "1\n");
+    write(&up.file(), &(cluster.clone() + &topic("retention: {bytes: 100Mi}, paused: true")));
+    up.wait_for("Topic lab/lab.a Paused");
+    up.ok("topic delete lab.a");
+    up.ok("topic create lab.b -p 1 -c retention.bytes=52428800");
+    write(&up.file(), &(cluster + &topic("undelete: true, retention: {bytes: 1Mi}")));
+    up.wait_for("Topic lab/lab.a LimitExceeded");
+}
+
+#[test]
+fn a_limit_on_topics_alone_lets_an_undelete_omit_its_partitions() {
+    let cluster = shared_cluster("lab", "topics: 5");
+    let with = |fields| cluster.clone() + &of_lab("Topic", "lab.a", fields);
+    let up = Up::with_brokers(8, &with("undelete: true"));
+    up.wait_for("Topic lab/lab.a Created");
+    up.ok_with("produce lab.a", "1\n");
+    write(&up.file(), &with("paused: true"));
+    up.wait_for("Topic lab/lab.a Paused");
+    up.ok("topic delete lab.a");
+    write(&up.file(), &with("undelete: true"));
+    up.wait_for("Topic lab/lab.a Undeleted");
+}
+
+#[test]
+fn a_user_of_a_withdrawn_namespace_is_revoked_once() {
+    let user =
+        of_lab("User", "app", "authentication: {type: External}, producer: {topics: [lab.a]}");
+    let up = Up::with_brokers(8, &(shared_cluster("lab", "") + &user));
+    up.wait_for("User lab/app InSync");
+    write(&up.file(), &(shared_cluster("other", "") + &user));
+    up.wait_for("User lab/app NamespaceNotAllowed");
+    assert!(!up.ok("acl list").contains("lab.app"));
+    up.ok("acl add --user lab.app --topic lab.a --operation Read");
+    eventually("its name is free", || up.run("user revoke lab.app").code == 0);
 }
 
 #[test]
