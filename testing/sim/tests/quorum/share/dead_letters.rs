@@ -23,7 +23,7 @@ fn failed_writes_are_retried_after_a_restart_without_any_member() {
         configure(cluster, &COPY).await;
         produce(cluster, "ab").await;
         let mut worker = Worker::new(cluster);
-        worker.poll().await;
+        worker.hold(2).await;
         assert_eq!(worker.ack(0..=0, Ack::Reject).await, None);
         assert_eq!(worker.ack(1..=1, Ack::Release).await, None);
         assert_eq!(worker.drain(Ack::Release).await.len(), 4);
@@ -77,7 +77,7 @@ fn dlq_topic_is_auto_created_and_a_deleted_record_is_written_without_its_value()
             configure(cluster, &COPY).await;
             produce(cluster, "ab").await;
             let mut worker = Worker::new(cluster);
-            worker.poll().await;
+            worker.hold(2).await;
             admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
             assert_eq!(worker.ack(0..=1, Ack::Reject).await, None);
             sleep_secs(cluster, 3).await;
@@ -139,7 +139,7 @@ fn a_reset_does_not_repeat_pending_dead_letters() {
         configure(cluster, &COPY).await;
         produce(cluster, "ab").await;
         let mut worker = Worker::new(cluster);
-        worker.poll().await;
+        worker.hold(2).await;
         assert_eq!(worker.ack(0..=1, Ack::Reject).await, None);
         worker.member.close().await.unwrap();
         assert_eq!(admin.pending_dead_letters(GROUP).await.unwrap(), 2);

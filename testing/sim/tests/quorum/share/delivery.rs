@@ -10,13 +10,13 @@ fn locks_are_renewed_expire_and_end_with_the_connection() {
     with_share_group(5401, &[], async |cluster, admin| {
         produce(cluster, "abcd").await;
         let (mut first, mut second) = (Worker::new(cluster), Worker::new(cluster));
-        assert_eq!(first.poll().await, [(0, 3, 1)]);
+        assert_eq!(first.hold(4).await, [(0, 3, 1)]);
         sleep_secs(cluster, 20).await;
         assert_eq!(second.poll().await, []);
         assert_eq!(first.ack(0..=0, Ack::Renew).await, None);
         assert_eq!(first.ack(1..=1, Ack::Accept).await, None);
         sleep_secs(cluster, 7).await;
-        assert_eq!(second.poll().await, [(2, 3, 2)]);
+        assert_eq!(second.hold(2).await, [(2, 3, 2)]);
         assert_eq!(first.ack(2..=2, Ack::Accept).await, Some(ErrorCode::InvalidRecordState));
         configure(cluster, &[("share.renew.acknowledge.enable", "false")]).await;
         assert_eq!(first.ack(0..=0, Ack::Renew).await, Some(ErrorCode::InvalidRecordState));
@@ -25,9 +25,9 @@ fn locks_are_renewed_expire_and_end_with_the_connection() {
         assert_eq!(position(admin).await, (0, 3));
 
         restart_all(cluster).await;
-        assert_eq!(second.poll().await, [(0, 0, 2), (2, 3, 2)]);
+        assert_eq!(second.hold(3).await, [(0, 0, 2), (2, 3, 2)]);
         second.member.close().await.unwrap();
-        assert_eq!(Worker::new(cluster).drain(Ack::Release).await.len(), 9);
+        assert_eq!(Worker::new(cluster).drain(Ack::Release).await.len(), 12);
         assert_eq!(position(admin).await, (4, 0));
         assert_eq!(metric(cluster, "klamm_share_discarded").await, 3.0);
         sleep_secs(cluster, 70).await;
@@ -171,7 +171,7 @@ fn record_locks_survive_follower_shutdown() {
     with_share_group(6312, &[], async |cluster, admin| {
         produce(cluster, "ab").await;
         let (mut first, mut second) = (Worker::new(cluster), Worker::new(cluster));
-        assert_eq!(first.poll().await, [(0, 1, 1)]);
+        assert_eq!(first.hold(2).await, [(0, 1, 1)]);
         cluster.stop(bucket::leader(admin).await.unwrap() % 3 + 1);
         sleep_secs(cluster, 5).await;
         assert_eq!(second.poll().await, []);

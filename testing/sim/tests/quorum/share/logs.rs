@@ -20,7 +20,7 @@ fn compacted_and_deleted_records_are_skipped() {
             sleep_secs(cluster, 20).await;
         }
         admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
-        assert_eq!(Worker::new(cluster).poll().await, [(1, 1, 1), (3, 3, 1), (7, 8, 1)]);
+        assert_eq!(Worker::new(cluster).hold(4).await, [(1, 1, 1), (3, 3, 1), (7, 8, 1)]);
         sleep_secs(cluster, 1).await;
         assert_eq!(position(admin).await, (1, 4));
         assert_eq!(jobs(admin).await.totals.expired.count, 5);

@@ -138,6 +138,22 @@ impl Worker {
         ranges.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
     }
 
+    /// Polls until it has acquired `count` jobs, since a new worker gets one at a time. Joins adjacent ranges.
+    async fn hold(&mut self, count: i64) -> Vec<(i64, i64, i16)> {
+        let mut held: Vec<(i64, i64, i16)> = Vec::new();
+        while held.iter().map(|(first, last, _)| last - first + 1).sum::<i64>() < count {
+            let ranges = self.poll().await;
+            assert!(!ranges.is_empty(), "it has only {held:?}");
+            for (first, last, deliveries) in ranges {
+                match held.last_mut() {
+                    Some(it) if (it.1 + 1, it.2) == (first, deliveries) => it.1 = last,
+                    _ => held.push((first, last, deliveries)),
+                }
+            }
+        }
+        held
+    }
+
     async fn ack(
         &mut self,
         offsets: std::ops::RangeInclusive<i64>,

@@ -10,7 +10,7 @@ fn acknowledgements_counts_and_dead_letters_return_with_the_topic() {
         configure(cluster, &COPY).await;
         produce(cluster, "abcd").await;
         let mut worker = Worker::new(cluster);
-        assert_eq!(worker.poll().await, [(0, 3, 1)]);
+        assert_eq!(worker.hold(4).await, [(0, 3, 1)]);
         for (offset, kind) in (0..).zip([Ack::Accept, Ack::Release, Ack::Reject, Ack::Accept]) {
             assert_eq!(worker.ack(offset..=offset, kind).await, None);
         }

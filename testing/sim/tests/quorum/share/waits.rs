@@ -19,9 +19,10 @@ fn a_backoff_outlasts_a_restart_and_ends_without_workers() {
         .await;
         produce(cluster, &"a".repeat(101)).await;
         let mut worker = Worker::new(cluster);
-        worker.poll().await;
-        assert_eq!(jobs(admin).await.running, 101);
+        worker.hold(100).await;
+        assert_eq!(jobs(admin).await.running, 100);
         worker.ack(0..=0, Ack::Accept).await;
+        worker.hold(1).await;
         worker.ack(1..=100, Ack::Release).await;
         produce(cluster, "b").await;
         assert_eq!(worker.poll().await, []);
@@ -34,7 +35,7 @@ fn a_backoff_outlasts_a_restart_and_ends_without_workers() {
         // An idle partition is otherwise dropped after a minute.
         sleep_secs(cluster, 70).await;
         assert_eq!(jobs(admin).await.ready, 101);
-        assert_eq!(Worker::new(cluster).poll().await, [(1, 100, 2)]);
+        assert_eq!(Worker::new(cluster).hold(100).await, [(1, 100, 2)]);
     });
 }
 
@@ -44,7 +45,7 @@ fn a_reset_ends_a_backoff_and_a_second_declaration_changes_nothing() {
         configure(cluster, &[("klamm.share.retry.backoff.ms", "900000")]).await;
         produce(cluster, "ab").await;
         let mut worker = Worker::new(cluster);
-        worker.poll().await;
+        worker.hold(2).await;
         worker.ack(0..=0, Ack::Accept).await;
         worker.ack(1..=1, Ack::Release).await;
         declare(admin).await;
@@ -52,7 +53,7 @@ fn a_reset_ends_a_backoff_and_a_second_declaration_changes_nothing() {
         worker.member.close().await.unwrap();
         admin.alter_share_offsets(GROUP, &[(partition(), 0)].into()).await.unwrap();
         assert_eq!(jobs(admin).await.ready, 2);
-        assert_eq!(Worker::new(cluster).poll().await, [(0, 1, 1)]);
+        assert_eq!(Worker::new(cluster).hold(2).await, [(0, 1, 1)]);
     });
 }
 
@@ -74,7 +75,7 @@ fn a_delayed_job_wakes_a_long_poll_on_time_after_its_leader_moves() {
         produce(cluster, "c").await;
         let mut worker = Worker::new(cluster);
         worker.member.options.max_wait = Duration::from_secs(25);
-        assert_eq!(worker.poll().await, [(0, 1, 1)]);
+        assert_eq!(worker.hold(2).await, [(0, 1, 1)]);
         let records = worker.member.records(worker.delivery.as_ref().unwrap()).unwrap();
         let age_ms = cluster.client.clock.wall_ms() - records[0].0.timestamp;
         assert!((30_000..30_100).contains(&age_ms), "{age_ms}");
@@ -89,7 +90,7 @@ fn a_paused_queue_takes_acknowledgements_and_delivers_nothing() {
     with_share_group(5444, &[], async |cluster, admin| {
         produce(cluster, "ab").await;
         let mut worker = Worker::new(cluster);
-        worker.poll().await;
+        worker.hold(2).await;
         configure(cluster, &[("klamm.share.paused", "true")]).await;
         assert_eq!(worker.ack(0..=0, Ack::Accept).await, None);
         assert_eq!(worker.ack(1..=1, Ack::Release).await, None);
