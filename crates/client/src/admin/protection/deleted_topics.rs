@@ -150,8 +150,12 @@ impl Admin {
                 Vec::from_iter(members.iter().flat_map(|it| it.partitions.clone()));
             // During a rebalance, members have no partitions.
             if !members.is_empty() && partitions.is_empty() {
-                partitions
-                    .extend(self.fetch_offsets(&listed.id).await.unwrap_or_default().into_keys());
+                match self.fetch_offsets(&listed.id).await {
+                    Ok(offsets) => partitions.extend(offsets.into_keys()),
+                    // It is a share group, whose members keep no positions, or it was just deleted.
+                    Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+                    Err(error) => return Err(error),
+                }
             }
             if partitions.iter().any(|it| it.topic == name) {
                 readers.push(listed.id);
