@@ -76,7 +76,7 @@ pub(crate) struct UpArgs {
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9644")]
     pub(crate) http: String,
     /// Address of the schema registry, or "off". It runs without --file or if the Cluster has one; additional brokers use the
-    /// following ports [default: 127.0.0.1:8081; without --file, only if that is free]
+    /// following ports [default: 127.0.0.1:8081; without --file, only if that is free, and any port if --listen is not on 9092]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) schema_registry: Option<String>,
     /// Address of the web console and the HTTP API, or "off" [default: 127.0.0.1:8080, if that is free]

@@ -22,6 +22,7 @@ const MIN_BROKERS_FOR_REPLICATION: i32 = 3;
 const PORT_BLOCK: i32 = 5;
 
 const DEFAULT_REGISTRY: &str = "127.0.0.1:8081";
+const DEFAULT_CLIENT_PORT: u16 = 9092;
 
 /// The desired configuration of a Cluster's brokers on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,9 +103,9 @@ impl CommandLine {
         let advertise = args.advertise.as_deref();
         let advertise = advertise.map(|address| split("--advertise", address)).transpose()?;
         let is_registry_optional = args.file.is_empty() && args.schema_registry.is_none();
-        // Whoever lets the system choose the client port runs several of these at once.
-        let default_registry =
-            if is_registry_optional && listen.1 == 0 { "127.0.0.1:0" } else { DEFAULT_REGISTRY };
+        // Another client port suggests a second cluster, and the first may need the usual port.
+        let is_second = is_registry_optional && listen.1 != DEFAULT_CLIENT_PORT;
+        let default_registry = if is_second { "127.0.0.1:0" } else { DEFAULT_REGISTRY };
         let has_registry_port = args.schema_registry.as_deref() != Some("off");
         let registry = split(
             "--schema-registry",

@@ -4,7 +4,7 @@ use client::partitioner::Partitioner;
 use client::{Admin, Isolation};
 use records::position::{self, Start};
 use records::reader::{Query, Reader};
-use records::writer::detect_partitioner;
+use records::writer::KeySample;
 use serde::Serialize;
 use wire::acl::Operation;
 
@@ -108,10 +108,28 @@ struct Location<'a> {
     partitioner: &'static str,
 }
 
-async fn usual_partitioner(admin: &Admin, topic: &str) -> Result<Partitioner, Failure> {
-    let may_read = admin.allowed_operations(topic).await?.contains(&Operation::Read);
-    let detected = if may_read { Box::pin(detect_partitioner(admin, topic)).await } else { None };
-    Ok(detected.unwrap_or_default())
+/// Returns the partitioner of the topic's newest keys, and warns of `keys` that it does not explain.
+async fn usual_partitioner(
+    admin: &Admin,
+    args: &LocateArgs,
+    partitions: u32,
+) -> Result<Partitioner, Failure> {
+    if !admin.allowed_operations(&args.topic).await?.contains(&Operation::Read) {
+        return Ok(Partitioner::default());
+    }
+    let sample = Box::pin(KeySample::read(admin, &args.topic)).await;
+    let partitioner = sample.foreign_partitioner.unwrap_or_default();
+    for key in &args.keys {
+        if let Some(expected) = partitioner.partition(key.as_bytes(), partitions)
+            && let Some(stored) = sample.other_partition(key.as_bytes(), expected)
+        {
+            output::warning(format_args!(
+                "{} is stored in partition {stored}; its producer uses another partitioner, or partitions were added",
+                output::printable(key)
+            ));
+        }
+    }
+    Ok(partitioner)
 }
 
 pub(super) fn locate(args: &LocateArgs) -> Result<(), Failure> {
@@ -120,7 +138,7 @@ pub(super) fn locate(args: &LocateArgs) -> Result<(), Failure> {
         let count = position::find_topic(&admin, &args.topic).await?.partitions.len().max(1) as u32;
         let partitioner = match args.partitioner {
             Some(partitioner) => partitioner,
-            None => usual_partitioner(&admin, &args.topic).await?,
+            None => usual_partitioner(&admin, args, count).await?,
         };
         let locations = args.keys.iter().map(|key| Location {
             key,

@@ -111,8 +111,8 @@ pub(super) struct Snapshot {
 fn start_failure(error: &StartError) -> String {
     match error {
         StartError::Listen { source, .. } if source.kind() == std::io::ErrorKind::AddrInUse => {
-            let hint =
-                "another process is using the port; choose other ports with --listen and --http";
+            let hint = "another process is using the port; choose other ports with --listen, \
+                        --http and --schema-registry";
             ErrorReport::parse(error).with_hint(hint).to_string()
         }
         _ => error.to_string(),

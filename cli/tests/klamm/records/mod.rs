@@ -103,6 +103,19 @@ fn a_tombstone_that_would_miss_its_key_is_refused() {
 }
 
 #[test]
+fn a_tombstone_is_refused_if_its_own_key_is_elsewhere() {
+    let up = Up::with(ONE_BROKER);
+    up.ok("topic create t -p 3 -c cleanup.policy=compact");
+    up.ok_with("produce t -K : --partitioner librdkafka", "teapot:5\nkettle:5\nmug:5\n");
+    let located = up.run("topic locate t kettle");
+    assert!(located.err.contains("kettle is stored in partition 1"), "{located:?}");
+    let refused = up.run("produce t --tombstone --key kettle");
+    assert!(refused.code == 1 && refused.err.contains("--partition 1"), "{refused:?}");
+    up.ok("produce t --tombstone --key kettle --partition 1");
+    up.ok("produce t --tombstone --key unknown");
+}
+
+#[test]
 fn a_copy_keeps_its_partitions_or_says_that_it_does_not() {
     let up = Up::with(ONE_BROKER);
     up.ok("topic create source kept moved -p 6");
@@ -113,6 +126,7 @@ fn a_copy_keeps_its_partitions_or_says_that_it_does_not() {
     let places = |topic| up.ok(&format!("consume {topic} -e -f %k@%p\\n"));
     assert_eq!(sorted_lines(&places("kept")), sorted_lines(&places("source")));
     assert!(up.run_with("produce moved --json", &dump).err.contains("--keep-partitions"));
+    assert_eq!(up.run_with("produce moved --json --partitioner java", &dump).err, "");
     assert_eq!(up.run_with("produce small --json --keep-partitions", &dump).code, 1);
 }
 
@@ -272,11 +286,22 @@ fn bench_measures_with_its_own_topic_and_spares_one_in_use() {
 }
 
 #[test]
+fn plain_up_on_another_port_leaves_the_usual_one_of_the_registry() {
+    let dir = tempfile::tempdir().unwrap();
+    let address = format!("127.0.0.1:{}", crate::process::free_ports(1));
+    let up = Background::start(&mut launch::up(binary(), dir.path(), &address), "");
+    let output = up.wait_for("schema registry on");
+    assert!(!output.contains(":8081"), "{output}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a second loopback address")]
 fn plain_up_has_a_registry_and_starts_if_its_port_is_taken() {
     // If this fails, another process has the port, which serves as well.
     let _taken = TcpListener::bind("127.0.0.1:8081");
     let dir = tempfile::tempdir().unwrap();
-    let address = format!("127.0.0.1:{}", crate::process::free_ports(1));
+    let [_, a, b, c] = std::process::id().to_be_bytes();
+    let address = format!("127.{}.{b}.{c}:9092", a + 1);
     let up = Background::start(&mut launch::up(binary(), dir.path(), &address), "");
     assert!(up.wait_for("listening on").contains("127.0.0.1:8081 is taken"));
     let list = klamm(dir.path()).args(["schema", "list", "-b", &address]).output().unwrap();

@@ -15,7 +15,7 @@ use client::partitioner::Partitioner;
 use client::{Admin, Producer, ProducerRecord, TopicMetadata};
 
 pub use self::load::{Load, LoadFailure, Outcome, Place};
-pub use self::partitioning::detect_partitioner;
+pub use self::partitioning::KeySample;
 use self::rules::Rules;
 use crate::codec::{self, Belonging, Encoder, Part, SchemaChoice};
 use crate::{Error, ProblemKind, position, time, units};
@@ -143,14 +143,6 @@ impl fmt::Display for Warning {
     }
 }
 
-/// A fact about the topic that is looked up when a record first depends on it.
-#[derive(Default)]
-enum Lookup<T> {
-    #[default]
-    Pending,
-    Done(T),
-}
-
 /// Prepares the records of one topic.
 pub struct Writer {
     admin: Admin,
@@ -162,7 +154,7 @@ pub struct Writer {
     /// For keys and for values that name their own schema.
     own_encoders: [BTreeMap<SchemaReference, Encoder>; 2],
     rules: Option<Rules>,
-    foreign_partitioner: Lookup<Option<Partitioner>>,
+    key_sample: Option<KeySample>,
     has_checked_subject: bool,
     warnings: Vec<Warning>,
     reported_warnings: usize,
@@ -188,7 +180,7 @@ impl Writer {
             encoder: Encoder::default(),
             own_encoders: Default::default(),
             rules: None,
-            foreign_partitioner: Lookup::Pending,
+            key_sample: None,
             has_checked_subject: !options.inspects_topic,
             warnings: Vec::new(),
             reported_warnings: 0,
@@ -331,47 +323,61 @@ impl Writer {
             return position::check_partitions(&self.topic, metadata, &[partition]);
         }
         let count = metadata.partitions.len().max(1) as u32;
-        if let Some(named) = named {
-            let partitioner = self.options.partitioner.unwrap_or_default();
-            let by_key = record.key.as_ref().and_then(|key| partitioner.partition(key, count));
-            if by_key.or((count == 1).then_some(0)) != u32::try_from(named).ok() {
-                self.warn(Warning::Moved(named));
-            }
-        }
-        if record.key.is_none()
-            || count == 1
-            || self.options.partitioner.is_some()
-            || !self.options.inspects_topic
-        {
+        if self.options.partitioner.is_some() {
             return Ok(());
         }
-        if matches!(self.foreign_partitioner, Lookup::Pending) {
-            let may_read = self.rules().await.may_read;
-            let found = if may_read {
-                Box::pin(detect_partitioner(&self.admin, &self.topic)).await
-            } else {
-                None
-            };
-            self.foreign_partitioner = Lookup::Done(found);
+        let by_key = record.key.as_ref().and_then(|key| Partitioner::Java.partition(key, count));
+        if let Some(named) = named
+            && by_key.or((count == 1).then_some(0)) != u32::try_from(named).ok()
+        {
+            self.warn(Warning::Moved(named));
         }
-        match self.foreign_partitioner {
-            Lookup::Done(Some(other)) if record.value.is_none() => Err(Error::with_hint(
-                ProblemKind::Refused,
-                format_args!(
-                    "this tombstone could miss its key: {}",
-                    Warning::OtherPartitioner(other)
-                ),
-                format_args!(
-                    "choose that partitioner, as with `--partitioner {}`, or choose java to send it anyway",
-                    other.name()
-                ),
-            )),
-            Lookup::Done(Some(other)) => {
-                self.warn(Warning::OtherPartitioner(other));
-                Ok(())
+        match record.key.as_ref().zip(by_key) {
+            Some((key, partition)) if count > 1 && self.options.inspects_topic => {
+                self.check_key(key, partition, record.value.is_none()).await
             }
-            Lookup::Done(None) | Lookup::Pending => Ok(()),
+            Some(_) | None => Ok(()),
         }
+    }
+
+    /// Compares the partition that Java's partitioner gives a key with where the topic's keys are.
+    async fn check_key(
+        &mut self,
+        key: &[u8],
+        partition: u32,
+        is_tombstone: bool,
+    ) -> Result<(), Error> {
+        if self.key_sample.is_none() {
+            self.key_sample = Some(if self.rules().await.may_read {
+                Box::pin(KeySample::read(&self.admin, &self.topic)).await
+            } else {
+                KeySample::default()
+            });
+        }
+        let sample = self.key_sample.as_ref().expect("it was just read");
+        let foreign = sample.foreign_partitioner;
+        if !is_tombstone {
+            foreign.into_iter().for_each(|it| self.warn(Warning::OtherPartitioner(it)));
+            return Ok(());
+        }
+        let (cause, remedy) = match (foreign, sample.other_partition(key, partition)) {
+            (Some(other), _) => (
+                Warning::OtherPartitioner(other).to_string(),
+                format!("choose that partitioner, as with `--partitioner {}`", other.name()),
+            ),
+            (None, Some(stored)) => (
+                format!(
+                    "it would go to partition {partition}, and the key is in partition {stored}"
+                ),
+                format!("send it there, as with `--partition {stored}`"),
+            ),
+            (None, None) => return Ok(()),
+        };
+        Err(Error::with_hint(
+            ProblemKind::Refused,
+            format_args!("this tombstone could miss its key: {cause}"),
+            format_args!("{remedy}, or choose the partitioner java to send it anyway"),
+        ))
     }
 
     async fn check_age(&mut self, record: &ProducerRecord) {

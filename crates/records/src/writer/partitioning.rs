@@ -1,4 +1,4 @@
-//! Recognizes the partitioner that has placed a topic's keys.
+//! Finds out where a topic's keys are, and which partitioner has placed them.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -17,11 +17,33 @@ const SAMPLE_TIME: Duration = Duration::from_secs(3);
 /// A match must be less likely than one in this many to be chance.
 const ODDS_MIN: u64 = 1000;
 
-/// Returns the partitioner of the topic's newest keys, if it is clearly not Java's.
-pub async fn detect_partitioner(admin: &Admin, topic: &str) -> Option<Partitioner> {
-    let (keys, partitions) =
-        admin.cluster().world().clock.timeout(SAMPLE_TIME, sample(admin, topic)).await?.ok()?;
-    judge(&keys, partitions)
+/// Where a topic's newest keys are.
+#[derive(Debug, Default)]
+pub struct KeySample {
+    /// Keys with their partitions.
+    keys: BTreeSet<(Bytes, i32)>,
+    /// The partitioner that has placed them, if it is clearly not Java's.
+    pub foreign_partitioner: Option<Partitioner>,
+}
+
+impl KeySample {
+    /// Reads the topic's newest records. The sample is empty if that fails or takes too long.
+    pub async fn read(admin: &Admin, topic: &str) -> Self {
+        match admin.cluster().world().clock.timeout(SAMPLE_TIME, sample(admin, topic)).await {
+            Some(Ok((keys, partitions))) => {
+                Self { foreign_partitioner: judge(&keys, partitions), keys }
+            }
+            Some(Err(_)) | None => Self::default(),
+        }
+    }
+
+    /// Returns a partition that has the key, unless the key was also seen in `expected`.
+    pub fn other_partition(&self, key: &[u8], expected: u32) -> Option<i32> {
+        let seen: Vec<i32> =
+            self.keys.iter().filter(|(it, _)| it == key).map(|(_, at)| *at).collect();
+        let is_expected = seen.iter().any(|at| u32::try_from(*at) == Ok(expected));
+        seen.first().copied().filter(|_| !is_expected)
+    }
 }
 
 /// Returns keys with their partitions, and the number of partitions.
@@ -36,7 +58,9 @@ async fn sample(admin: &Admin, topic: &str) -> Result<(BTreeSet<(Bytes, i32)>, u
         let step = Reader::open(admin, &memory, topic, query).await?.step(SAMPLE_RECORDS).await?;
         // Tombstones may be those that have missed their keys.
         let records = step.records.into_iter().map(|it| it.record).filter(|it| it.value.is_some());
-        keys.extend(records.filter_map(|it| Some((it.key?, it.partition))));
+        // A copy does not keep its whole batch in memory.
+        let copied = |key: Bytes| Bytes::copy_from_slice(&key);
+        keys.extend(records.filter_map(|it| Some((copied(it.key?), it.partition))));
     }
     Ok((keys, all.unread().count() as u32))
 }
