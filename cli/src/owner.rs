@@ -35,6 +35,18 @@ impl Owner {
             .collect())
     }
 
+    /// Warns that a change of settings may not last. The change does not need the right to see the owner.
+    pub(crate) async fn warn_of_revert(admin: &Admin, kind: ObjectKind, name: &str) {
+        if let Ok(Some(Self(it))) = Self::of(admin, kind, name).await
+            && !it.is_orphaned
+        {
+            output::warning(format_args!(
+                "{} is declared by {it}, which restores the settings that it manages",
+                output::printable(name)
+            ));
+        }
+    }
+
     pub(crate) fn print(&self) -> Result<(), Failure> {
         output::line(format_args!("  declared by {}", self.0))
     }

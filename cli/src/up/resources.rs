@@ -39,7 +39,8 @@ pub(super) struct Resources {
 
 impl Resources {
     /// Restores the resources from a status file. All are unmanaged until a file declares them.
-    pub(super) fn from_status(resources: Vec<Resource>, deleted: Vec<Resource>) -> Self {
+    pub(super) fn from_status(mut resources: Vec<Resource>, deleted: Vec<Resource>) -> Self {
+        resources.iter_mut().for_each(forget_stall);
         let keyed = |list: Vec<Resource>| list.into_iter().map(|it| (it.key(), it)).collect();
         Self { unmanaged: keyed(resources), deleted: keyed(deleted), ..Self::default() }
     }
@@ -173,8 +174,12 @@ impl Resources {
         self.managed.iter().chain(&self.unmanaged).map(with_rejection).collect()
     }
 
-    /// Returns the deleted resources, which may still be declared.
+    /// Returns the deleted resources that the next run must not create again. Those that go with
+    /// their Cluster also return with it.
     pub(super) fn deleted(&self) -> Vec<Resource> {
+        if !self.clusters_to_delete.is_empty() {
+            return Vec::new();
+        }
         self.deleted.values().cloned().collect()
     }
 
@@ -213,6 +218,15 @@ fn mark_rejected(resource: &mut Resource, reason: &str, time: &str) {
             last_transition_time: time.to_owned(),
         };
         conditions::set(current, condition);
+    }
+}
+
+/// Only changes of a condition are printed, so a new run must find a lasting problem again.
+fn forget_stall(resource: &mut Resource) {
+    if conditions::get(resource.conditions(), STALLED).is_some() {
+        for type_ in [READY, STALLED] {
+            conditions::clear(resource.conditions_mut(), type_);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use crds::{Kind, Resource};
+use crds::{Key, Kind, Resource};
 use operator::platform::Event;
 use world::World;
 
@@ -29,6 +29,7 @@ pub(super) struct View {
     printed_events: u64,
     printed_bootstrap: String,
     printed_problems: Vec<String>,
+    printed_unmanaged: Vec<Key>,
 }
 
 impl View {
@@ -42,6 +43,7 @@ impl View {
             printed_events: 0,
             printed_bootstrap: String::new(),
             printed_problems: Vec::new(),
+            printed_unmanaged: Vec::new(),
         }
     }
 
@@ -88,6 +90,12 @@ impl View {
             output::line(event_line(*time_ms, event))?;
         }
         self.printed_events = snapshot.event_count;
+        for key in snapshot.unmanaged.iter().filter(|it| !self.printed_unmanaged.contains(it)) {
+            output::line(format_args!(
+                "{key} is not declared in any file, and stays as it is; `klamm delete` deletes it"
+            ))?;
+        }
+        self.printed_unmanaged.clone_from(&snapshot.unmanaged);
         if snapshot.problems != self.printed_problems {
             for problem in snapshot.problems.iter().filter(|it| !self.printed_problems.contains(it))
             {

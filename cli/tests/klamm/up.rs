@@ -111,13 +111,35 @@ fn deleting_a_cluster_also_deletes_the_topics_in_its_file() {
     let up = Up::with(&yaml(&[("orders", 2), ("other", 1)], ""));
     let ids = || up.ok("get topics -o json").matches("\"topicId\"").count();
     eventually("both topics exist", || ids() == 2);
+    up.ok_with("produce orders", "deleted\n");
     let output = up.ok("delete -f orders.yaml");
     for key in ["Topic default/orders", "Topic default/other", "Cluster default/demo"] {
         assert!(output.contains(&format!("deleted {key}\n")), "{output}");
     }
     assert!(up.run("delete -f orders.yaml").err.contains("`klamm up` is not running"));
     let up = up.restart();
-    assert_eq!(up.ok("topic list").lines().count(), 1, "only the heading is printed");
+    eventually("the file's topics return with its Cluster", || partitions(&up, "orders") == 2);
+    assert_eq!(up.ok("topic count orders"), "0\n");
+}
+
+#[test]
+fn a_lasting_problem_is_reported_again_after_a_restart() {
+    let invalid =
+        yaml(&[("orders", 2)], "").replace("partitions: 2", "config: {retention.ms: soon}");
+    let up = Up::with(&invalid);
+    up.wait_for("Topic default/orders InvalidConfig");
+    up.restart().wait_for("Topic default/orders InvalidConfig");
+}
+
+#[test]
+fn changes_that_bypass_a_declaration_get_a_notice() {
+    let up = Up::with(&yaml(&[("orders", 2)], ""));
+    up.wait_for("Topic default/orders Created");
+    eventually("alter names the Topic", || {
+        up.run("topic alter orders -c retention.ms=1d").err.contains("declared by Topic")
+    });
+    write(&up.file(), &yaml(&[], ""));
+    up.wait_for("Topic default/orders is not declared in any file");
 }
 
 #[test]

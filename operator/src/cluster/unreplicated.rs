@@ -58,7 +58,7 @@ fn describe(names: &[String]) -> Option<String> {
         count => format!("topics {listed} and {} more have", count - MAX_LISTED_TOPICS),
     };
     Some(format!(
-        "{subject} one replica; hint: set replicas: 3 in the Topic, or run `kubectl klamm topic \
+        "{subject} one replica; hint: set replicas: 3 in the Topic, or run `klamm topic \
          set-replicas TOPIC --to 3`"
     ))
 }

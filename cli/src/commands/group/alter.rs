@@ -1,9 +1,11 @@
 //! `klamm group alter`.
 
 use client::admin::ConfigResource;
+use client::admin::protection::ObjectKind;
 
 use crate::failure::Failure;
 use crate::options::{ConnectionArgs, config_changes, warn_if_not_set};
+use crate::owner::Owner;
 use crate::{output, session};
 
 /// Change a group's settings.
@@ -37,6 +39,7 @@ pub(super) fn run(args: &AlterArgs) -> Result<(), Failure> {
         }
         warn_if_not_set(&admin, &resource, &args.unset).await;
         admin.alter_configs(&resource, &changes, args.dry_run).await?;
+        Owner::warn_of_revert(&admin, ObjectKind::Group, &args.group).await;
         let outcome = if args.dry_run { "would be altered" } else { "altered" };
         output::line(format_args!("{} {outcome}", output::printable(&args.group)))
     })

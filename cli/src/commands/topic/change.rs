@@ -11,6 +11,7 @@ use super::select::{self, Patterns};
 use super::validated_config;
 use crate::failure::Failure;
 use crate::options::ConnectionArgs;
+use crate::owner::Owner;
 use crate::{output, session};
 use records::position;
 
@@ -122,6 +123,7 @@ pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
         let admin = session::admin(&args.connect)?;
         crate::options::warn_if_not_set(&admin, &resource, &args.unset).await;
         admin.alter_configs(&resource, &changes, args.dry_run).await?;
+        Owner::warn_of_revert(&admin, ObjectKind::Topic, &args.topic).await;
         let outcome = if args.dry_run { "would be altered" } else { "altered" };
         output::line(format_args!("{} {outcome}", args.topic))
     })
