@@ -167,7 +167,7 @@ async fn apply(
     let admin = admin.ok_or_else(|| {
         not_ready("the brokers are too old for mirrors; hint: upgrade and finalize them")
     })?;
-    let spec = match plan::definition(mirror, cluster) {
+    let mut spec = match plan::definition(mirror, cluster) {
         Ok(spec) => spec,
         Err(problem) if problem.0 == MirrorReason::Refused => return Err(problem),
         Err(denial) => {
@@ -180,6 +180,7 @@ async fn apply(
             return Err(denial);
         }
     };
+    admin.omit_unknown_hazards(&mut spec).await.map_err(not_ready)?;
     // A pause or a failover must not depend on the source's Secret.
     let published =
         credentials::publish(security, mirror, cluster).await.map_err(|error| match error {

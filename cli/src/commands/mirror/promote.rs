@@ -125,7 +125,8 @@ pub(super) async fn cut_over(
         },
     };
     let accepted = conditions.accept.iter().copied().collect();
-    let spec = MirrorSpec { accepted, ..part.unwrap_or_default() };
+    let mut spec = MirrorSpec { accepted, ..part.unwrap_or_default() };
+    admin.omit_unknown_hazards(&mut spec).await?;
     change.spec = Some(&spec);
     let attempt = async {
         match admin.alter_mirror(change).await {

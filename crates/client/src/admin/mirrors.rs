@@ -48,6 +48,17 @@ impl Admin {
         Ok(self.finalized_level("klamm.metadata.version").await? >= Some(9))
     }
 
+    /// Removes the accepted hazards if they hold up no cut-over yet. Older brokers would refuse the
+    /// whole request.
+    pub async fn omit_unknown_hazards(&self, spec: &mut MirrorSpec) -> Result<(), Error> {
+        if !spec.accepted.is_empty()
+            && self.finalized_level("klamm.metadata.version").await? < Some(12)
+        {
+            spec.accepted.clear();
+        }
+        Ok(())
+    }
+
     /// Creates, changes or deletes a mirror.
     pub async fn alter_mirror(&self, change: MirrorChange<'_>) -> Result<(), Error> {
         let settings = change.spec.map(MirrorSpec::to_settings).unwrap_or_default().into_iter();
