@@ -28,8 +28,9 @@ const FILES: [&str; 2] = ["brokers.yaml", "operator.yaml"];
 /// The page that documents the scrape configuration for pods.
 const MONITORING_DOC: &str = include_str!("../../../docs/operations/monitor.md");
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The scrape and evaluation interval, short enough that a minute yields data for everything.
-const SCRAPE_INTERVAL: &str = "2s";
+/// The scrape and evaluation interval, short enough that a minute yields data for everything. It is
+/// also the timeout, and a broker whose disk hangs answers after two seconds.
+const SCRAPE_INTERVAL: &str = "3s";
 
 /// Alerts that are too slow for a test, with replacements that turn hours into minutes. The last
 /// one reaches its real threshold only through a bug in the operator. The rule tests cover the real

@@ -266,7 +266,9 @@ impl Production<'_> {
     fn switch(&mut self, from: &str, to: &str) -> Result<()> {
         self.shop.close()?;
         let mirror = format!("from-{from}");
-        self.ctx.patch(MIRROR, &mirror, &json!({ "state": "CutOver" }))?;
+        // The queue is not drained, so some finished jobs are behind one that waits for a retry.
+        let cut_over = json!({ "state": "CutOver", "accept": ["JobsRepeat"] });
+        self.ctx.patch(MIRROR, &mirror, &cut_over)?;
         self.ctx.kubectl(&[
             "wait",
             MIRROR,
