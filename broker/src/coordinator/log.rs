@@ -83,6 +83,7 @@ impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
             | AppendRejection::Mirrored(_)
             | AppendRejection::RetiredProducer
             | AppendRejection::UnknownProducer
+            | AppendRejection::BehindRetry
             | AppendRejection::ReadOnlyCopy => Unavailable::NotCoordinator,
         })
     }

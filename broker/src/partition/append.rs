@@ -59,6 +59,9 @@ impl Partition {
         if header.is_some_and(|it| self.log.producers().may_overtake(it)) {
             return Err(AppendRejection::UnknownProducer);
         }
+        if header.is_some_and(|it| self.log.producers().is_behind_retry(it)) {
+            return Err(AppendRejection::BehindRetry);
+        }
         Ok(())
     }
 

@@ -79,6 +79,9 @@ pub(crate) enum AppendRejection {
     /// The batch continues the sequence of a producer that the log does not know.
     #[error("the partition has no earlier batch of this producer, and accepts this one on retry")]
     UnknownProducer,
+    /// The batch follows one that was rejected and has not been retried yet.
+    #[error("an earlier batch of this producer was rejected, and must be retried first")]
+    BehindRetry,
     /// The ISR is smaller than `min.insync.replicas`.
     #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {min_isr}")]
     NotEnoughReplicas { in_sync: usize, min_isr: i32 },
@@ -98,9 +101,10 @@ impl KafkaCode for AppendRejection {
             // As in Kafka: not all producers retry a coordinator's errors in a Produce response.
             Self::Unverified(code) if code.is_retriable() => ErrorCode::NotEnoughReplicas,
             Self::Unverified(code) => *code,
-            Self::NotEnoughReplicas { .. } | Self::Unvalidated(_) | Self::UnknownProducer => {
-                ErrorCode::NotEnoughReplicas
-            }
+            Self::NotEnoughReplicas { .. }
+            | Self::Unvalidated(_)
+            | Self::UnknownProducer
+            | Self::BehindRetry => ErrorCode::NotEnoughReplicas,
         }
     }
 }

@@ -65,7 +65,7 @@ fn second_batch_is_not_appended_before_the_rejected_first() {
         assert_eq!(append(peer, 2000, 0).await, 56);
         let limit = [("klamm.storage.limit.bytes", 0, Some("1000000"))];
         assert_eq!(alter_incrementally(peer, (BROKER, "0"), &limit, 1).await, 0);
-        for (producer, sequence, error) in [(2000, 1, 45), (2000, 0, 0), (2000, 1, 0), (1000, 1, 0)]
+        for (producer, sequence, error) in [(2000, 1, 19), (2000, 0, 0), (2000, 1, 0), (1000, 1, 0)]
         {
             assert_eq!(append(peer, producer, sequence).await, error, "{producer} {sequence}");
         }
@@ -77,8 +77,8 @@ fn second_batch_is_not_appended_before_the_rejected_first() {
 fn unknown_producer_continues_its_sequence_only_on_retry() {
     with_broker(async |peer| {
         peer.create("orders", 1).await;
-        let first_batch_is_late = [(1, 19), (2, 45), (0, 0), (1, 0), (2, 0)];
-        let state_has_expired = [(7, 19), (8, 45), (7, 0), (8, 0)];
+        let first_batch_is_late = [(1, 19), (2, 19), (0, 0), (1, 0), (2, 0)];
+        let state_has_expired = [(7, 19), (8, 19), (7, 0), (8, 0)];
         for (producer, steps) in [(1000, &first_batch_is_late[..]), (2000, &state_has_expired)] {
             for (sequence, error) in steps {
                 assert_eq!(

@@ -200,8 +200,9 @@ fn a_panic_in_a_check_rejects_the_batch_and_keeps_its_place() {
         let mut append = async |sequence| peer.append("orders", 0, &batch(sequence)).await;
         assert_eq!(append(0).await.error_code, ErrorCode::NotEnoughReplicas.number());
         is_on.store(false, Ordering::SeqCst);
-        assert_eq!(append(1).await.error_code, ErrorCode::OutOfOrderSequenceNumber.number());
+        assert_eq!(append(1).await.error_code, ErrorCode::NotEnoughReplicas.number());
         assert_eq!(append(0).await.base_offset, 0);
+        assert_eq!(append(2).await.error_code, ErrorCode::OutOfOrderSequenceNumber.number());
         drop(peer);
         running.stop().await.expect("the shutdown is clean");
     });

@@ -130,6 +130,8 @@ pub struct Producer {
     /// The highest sequence accepted for the first batch, while no batch of the current epoch is
     /// cached.
     pub(super) first_sequence: i32,
+    /// How many batches may still be in flight behind one that was rejected and will be retried.
+    batches_behind_retry: u8,
     batches: [BatchMetadata; MAX_CACHED_BATCHES],
     batch_count: usize,
 }
@@ -142,6 +144,7 @@ impl Producer {
             transaction_first_offset: None,
             last_seen_ms,
             first_sequence: 0,
+            batches_behind_retry: 0,
             batches: [BatchMetadata::default(); MAX_CACHED_BATCHES],
             batch_count: 0,
         }
@@ -166,6 +169,7 @@ impl Producer {
         self.batches[self.batch_count] = batch;
         self.batch_count += 1;
         self.first_sequence = 0;
+        self.batches_behind_retry = 0;
     }
 
     fn advance_epoch(&mut self, epoch: i16) {
@@ -360,6 +364,16 @@ impl Producers {
         header.has_producer() && header.base_sequence > 0 && self.get(header.producer_id).is_none()
     }
 
+    /// Whether this batch is out of order only because an earlier one in flight was rejected. The
+    /// caller then rejects it with a retriable error too, and calls [`Self::on_rejected`]. If told of
+    /// a gap, librdkafka starts a new epoch, in which it stores its unacknowledged batches of all
+    /// partitions again. A transaction is aborted instead, so its batches need no such care.
+    pub fn is_behind_retry(&self, header: &Header) -> bool {
+        !header.is_transactional()
+            && self.get(header.producer_id).is_some_and(|it| it.batches_behind_retry > 0)
+            && matches!(self.check(header), Err(SequenceError::OutOfOrder { .. }))
+    }
+
     /// Records that a batch was rejected and will be retried. If the log has no batch of its
     /// producer, later batches must not be appended first.
     pub fn on_rejected(&mut self, header: &Header, now_ms: i64) {
@@ -379,6 +393,14 @@ impl Producers {
                 self.by_id.insert(header.producer_id, Box::new(producer));
             }
         }
+        let is_next = self.check(header) == Ok(SequenceCheck::Next);
+        let producer = self.by_id.get_mut(&header.producer_id).expect("it is known by now");
+        // The count ends, so that a client that has given up on the first batch learns of the gap.
+        producer.batches_behind_retry = if is_next {
+            MAX_CACHED_BATCHES as u8 - 1
+        } else {
+            producer.batches_behind_retry.saturating_sub(1)
+        };
     }
 
     /// Restores cached batches from before a snapshot, which stores only each producer's last one.
@@ -558,6 +580,25 @@ mod tests {
         producers.on_rejected(&first, 0);
         let out_of_order = SequenceError::OutOfOrder { producer_id: 1, expected: 0, found: 5 };
         assert_eq!(producers.check(&second), Err(out_of_order));
+    }
+
+    #[test]
+    fn only_batches_in_flight_behind_a_rejected_one_are_spared_the_gap() {
+        let batch = |sequence| header(3, sequence, 0, 1);
+        let mut producers = Producers::default();
+        producers.apply(&batch(0), None, 0);
+        assert!(!producers.is_behind_retry(&batch(2)), "nothing was rejected");
+        producers.on_rejected(&batch(1), 0);
+        assert!(!producers.is_behind_retry(&batch(0)), "this is a duplicate");
+        assert!(!producers.is_behind_retry(&batch(1)), "this is the retry");
+        for sequence in 2..6 {
+            assert!(producers.is_behind_retry(&batch(sequence)));
+            producers.on_rejected(&batch(sequence), 0);
+        }
+        assert!(!producers.is_behind_retry(&batch(2)), "the client has given up");
+        producers.on_rejected(&batch(1), 0);
+        producers.apply(&batch(1), None, 0);
+        assert!(!producers.is_behind_retry(&batch(3)), "the retry has arrived");
     }
 
     #[test]
