@@ -146,6 +146,8 @@ impl Production<'_> {
         upgrade_operator(self.ctx)?;
         self.roll("upgrade")?;
         self.plugin("cluster finalize")?;
+        self.shop.stop(&PRODUCERS)?;
+        self.shop.open(PRIMARY)?;
         self.ctx.patch(CLUSTER, PRIMARY, &json!({ "deletedTopicRetention": "1d" }))?;
         let backoff = format!("{}s", BACKOFF.as_secs());
         let queue =
