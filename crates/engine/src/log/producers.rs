@@ -11,6 +11,9 @@
 //!   after a rejection  → later sequences are OutOfOrder until that batch is retried
 //! ```
 //!
+//! Batches in flight behind a rejected one get a retriable error in place of `OutOfOrder`; see
+//! [`Producers::is_behind_retry`].
+//!
 //! A producer's state can expire or be deleted with its records, so an unknown producer may
 //! continue at any sequence, as in Kafka 4. See [`Producers::may_overtake`] for why it has to retry
 //! first. Sequences wrap from 2^31 - 1 to 0. If there are too many producers, the one idle for
