@@ -216,6 +216,12 @@ fn broker_states(cluster: &Cluster, observed: &Observed, ready_ids: &[i32]) -> V
             } else if !node.is_broker && node.is_ready() {
                 // Clients are not told about dedicated controllers.
                 BrokerState::Ready
+            } else if node.is_ready()
+                && observed.description.is_ok()
+                && !ready_ids.contains(&node.id)
+            {
+                // The other brokers miss it long before Kubernetes notices that its node is dead.
+                BrokerState::Down
             } else {
                 state(&node.id)
             },

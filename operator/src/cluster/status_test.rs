@@ -132,6 +132,17 @@ fn cluster_id_is_not_taken_from_an_earlier_clusters_brokers() {
 }
 
 #[test]
+fn broker_that_vanished_from_a_ready_pod_is_down() {
+    let state = |process: ProcessState| {
+        let mut observed = one_broker(false);
+        observed.running.as_mut().expect("the broker exists").nodes[0].process = process;
+        broker_states(&tiered_cluster(), &observed, &[])[0].state
+    };
+    assert_eq!(state(ProcessState::Ready), BrokerState::Down);
+    assert_eq!(state(ProcessState::NotReady), BrokerState::Starting);
+}
+
+#[test]
 fn fenced_broker_is_not_a_failure() {
     let mut observed = one_broker(false);
     let node = &mut observed.running.as_mut().expect("the broker exists").nodes[0];

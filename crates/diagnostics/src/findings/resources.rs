@@ -155,11 +155,12 @@ fn is_overdue(facts: &Facts, resource: &ResourceFacts, ready: &Condition) -> boo
     if resource.kind != "Cluster" || is_ready || is_intentional || is_stalled {
         return false;
     }
-    // Other checks report a broker that has registered, but cannot see one that never has.
-    let is_unseen = facts.is_kubernetes
+    // Other checks report that a registered broker is down. They cannot see one that never
+    // registered, or a cause that only Kubernetes knows.
+    let knows_more = facts.is_kubernetes
         && resource.has_ready_reason(ClusterReason::BrokerDown)
-        && facts.brokers.values().all(|it| it.is_up);
-    facts.brokers.is_empty() || is_unseen || is_older_than(facts, ready, READY_GRACE_MS)
+        && (facts.brokers.values().all(|it| it.is_up) || asks_for_action(ready));
+    facts.brokers.is_empty() || knows_more || is_older_than(facts, ready, READY_GRACE_MS)
 }
 
 fn is_older_than(facts: &Facts, condition: &Condition, age_ms: i64) -> bool {
@@ -266,6 +267,10 @@ mod tests {
         facts.brokers.insert(1, BrokerFacts { is_up: true, ..BrokerFacts::default() });
         facts.resources[0].conditions[0].reason = "BrokerDown".to_owned();
         assert_eq!(find(&facts).len(), 1, "a broker that cannot start gets none");
+        facts.brokers.insert(1, BrokerFacts::default());
+        assert_eq!(find(&facts).len(), 0, "another check reports a broker that is down");
+        facts.resources[0].conditions[0].message = "n1 is not ready; hint: start it".to_owned();
+        assert_eq!(find(&facts).len(), 1, "but not the cause");
     }
 
     #[test]

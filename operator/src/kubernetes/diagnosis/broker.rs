@@ -22,6 +22,11 @@ const CRASH_LOOP: &str = "CrashLoopBackOff";
 /// Returns the reason why a pod is failing, with its severity.
 pub(in crate::kubernetes) fn failure(pod: &Pod) -> Option<(u8, BrokerFailure)> {
     let name = pod.name();
+    if let Some(node) = pod.node_name().filter(|_| pod.is_on_unready_node()) {
+        let hint = "see docs/operations/node-failure.md";
+        let message = format!("{name}: its node {node} is not ready; hint: {hint}");
+        return Some((2, BrokerFailure::Down(message)));
+    }
     if let Some(broker) = pod.broker_status() {
         let (reason, message) = waiting_reason(broker);
         if FATAL_WAITING_REASONS.contains(&reason) {
@@ -92,4 +97,33 @@ pub(in crate::kubernetes) fn stuck_for(pod: &Pod, now_ms: i64) -> Option<Duratio
 /// Returns a pod's `PodScheduled` condition if it is `False`.
 pub(in crate::kubernetes) fn unscheduled_condition(pod: &Pod) -> Option<&PodCondition> {
     pod.conditions().iter().find(|it| it.type_ == "PodScheduled" && it.status == "False")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn unready_node_is_named() {
+        let failure_of = |containers_ready: &str, ready: &str, reason: Option<&str>| {
+            let pod = json!({
+                "metadata": { "name": "demo-1" },
+                "spec": { "nodeName": "n2", "containers": [] },
+                "status": { "conditions": [
+                    { "type": "ContainersReady", "status": containers_ready },
+                    { "type": "Ready", "status": ready, "reason": reason },
+                ] },
+            });
+            failure(&serde_json::from_value(pod).unwrap()).map(|(_, failure)| failure)
+        };
+        let Some(BrokerFailure::Down(message)) = failure_of("True", "False", None) else {
+            panic!("the broker is not reported as down");
+        };
+        assert!(message.starts_with("demo-1: its node n2 is not ready; hint: "), "{message}");
+        assert_eq!(failure_of("True", "True", None), None);
+        assert_eq!(failure_of("False", "False", Some("ContainersNotReady")), None);
+        assert_eq!(failure_of("True", "False", Some("ReadinessGatesNotReady")), None);
+    }
 }

@@ -17,6 +17,8 @@ pub trait PodExt {
     fn is_ready(&self) -> bool;
     /// Whether the pod is ready and is not being deleted.
     fn is_serving(&self) -> bool;
+    /// Whether Kubernetes has marked the pod as unready because its node is not ready.
+    fn is_on_unready_node(&self) -> bool;
     /// Returns the phase, such as `Pending`.
     fn phase(&self) -> Option<&str>;
     /// Returns the Kubernetes node that the pod is scheduled on.
@@ -50,6 +52,16 @@ impl PodExt for Pod {
 
     fn is_serving(&self) -> bool {
         self.is_ready() && !self.is_terminating()
+    }
+
+    fn is_on_unready_node(&self) -> bool {
+        let condition = |type_: &str| self.conditions().iter().find(|it| it.type_ == type_);
+        // The kubelet changes both conditions together, unless a readiness gate is the cause. The
+        // node controller changes only `Ready`.
+        condition("ContainersReady").is_some_and(|it| it.status == "True")
+            && condition("Ready").is_some_and(|it| {
+                it.status == "False" && it.reason.as_deref() != Some("ReadinessGatesNotReady")
+            })
     }
 
     fn phase(&self) -> Option<&str> {

@@ -12,6 +12,7 @@ use super::super::context::wait_until;
 use super::super::diagnostics::OPERATOR_NAMESPACE;
 use super::super::workload::{self, Workload};
 use super::super::{Scenario, TestContext};
+use super::runbooks::KubectlSession;
 use super::{active_controller, brokers, cluster, topic, wait_until_healthy};
 use crate::process::send_signal;
 
@@ -215,11 +216,11 @@ fn check_broker_moves(ctx: &mut TestContext<'_>) -> Result<()> {
     let (pod, node_number) = pick_victim(ctx)?;
     let node = format!("n{node_number}");
     ctx.env().run_testbed(&["node", &node_number, "cut"])?;
-    // Kubernetes first evicts the pod, and then its grace period must pass.
-    let result = wait_until("the Cluster reports the lost node", READY_TIMEOUT * 2, || {
-        Ok((ctx.condition(KIND, "demo", "Stalled")? == "True NodeLost").then_some(()))
-    });
-    let result = result.and_then(|()| {
+    let result = check_node_named(ctx, &pod, &node).and_then(|()| {
+        // Kubernetes first evicts the pod, and then its grace period must pass.
+        wait_until("the Cluster reports the lost node", READY_TIMEOUT * 2, || {
+            Ok((ctx.condition(KIND, "demo", "Stalled")? == "True NodeLost").then_some(()))
+        })?;
         ctx.env().kubectl(&["taint", "nodes", &node, OUT_OF_SERVICE])?;
         wait_until("the broker runs on another node", READY_TIMEOUT * 2, || {
             let current = pod_nodes(ctx)?;
@@ -237,6 +238,20 @@ fn check_broker_moves(ctx: &mut TestContext<'_>) -> Result<()> {
     ])?;
     ctx.record("whole_s", result?.as_secs_f64());
     workload.finish_within(ctx, UNRESPONSIVE_PAUSE_MAX)
+}
+
+/// Checks that the status and `doctor` name a dead node before its pod is evicted.
+fn check_node_named(ctx: &TestContext<'_>, pod: &str, node: &str) -> Result<()> {
+    let cause = format!("BrokerDown {pod}: its node {node} is not ready");
+    wait_until("the Cluster names the node", READY_TIMEOUT, || {
+        Ok(ctx.condition_with_message(KIND, "demo", "Ready")?.contains(&cause).then_some(()))
+    })?;
+    let status = &ctx.get(KIND, "demo")?["status"];
+    let mut brokers = status["brokers"].as_array().into_iter().flatten();
+    ensure!(brokers.any(|it| it["pod"] == pod && it["state"] == "Down"), "{status}");
+    let findings = KubectlSession::new(ctx)?.run("! kubectl klamm doctor --watch 0s")?;
+    ensure!(findings.contains(&format!("its node {node} is")), "{findings}");
+    Ok(())
 }
 
 /// Fails a node whose broker has a node-local volume. Without any taint, the broker gets a new
