@@ -67,6 +67,11 @@ pub struct KafkaState {
     pub pending_feature_level: Option<i16>,
 }
 
+/// The message of `ClusterNotFound`, for a resource of any kind that refers to the Cluster `key`.
+pub(crate) fn not_found(key: &crds::Key) -> String {
+    format!("{key} does not exist; hint: create it, or correct spec.clusterRef")
+}
+
 /// The availability of a Cluster, as seen by the reconcilers of its Topics and ConsumerGroups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterState {

@@ -47,10 +47,8 @@ pub fn plan(group: &ConsumerGroup, observed: &Observed, now: Now) -> Plan {
     }
     match &observed.cluster {
         ClusterState::NotFound => {
-            return reject(
-                GroupReason::ClusterNotFound,
-                format!("Cluster {} does not exist", group.spec.cluster_ref.name),
-            );
+            let key = crds::resource::cluster_key(&group.spec.cluster_ref, &group.metadata);
+            return reject(GroupReason::ClusterNotFound, crate::cluster::not_found(&key));
         }
         ClusterState::Denied(denial) => {
             let reason = match denial.reason {

@@ -173,7 +173,7 @@ impl Context<'_> {
         }
         let cluster = self.resources.cluster(&resource.cluster_key());
         let cluster = cluster.ok_or_else(|| {
-            (ConnectReason::ClusterNotFound, format!("{} does not exist", resource.cluster_key()))
+            (ConnectReason::ClusterNotFound, crate::cluster::not_found(&resource.cluster_key()))
         })?;
         if let Err(denial) = tenancy::admit(&resource, self.resources) {
             status.group_id = None;

@@ -160,7 +160,7 @@ async fn apply(
 ) -> Result<Problem, Problem> {
     let cluster = cluster.ok_or_else(|| {
         let key = cluster_key(&mirror.spec.cluster_ref, &mirror.metadata);
-        (MirrorReason::ClusterNotFound, format!("{key} does not exist"))
+        (MirrorReason::ClusterNotFound, crate::cluster::not_found(&key))
     })?;
     let (name, state) = (plan::name(mirror), plan::state(mirror));
     let (security, admin) = connect(platform, cluster).await?;

@@ -85,7 +85,7 @@ pub(super) async fn reconcile(
             None => Ok(()),
         },
         None => {
-            Err(Problem::new(UserReason::ClusterNotFound, format!("{cluster_key} does not exist")))
+            Err(Problem::new(UserReason::ClusterNotFound, crate::cluster::not_found(&cluster_key)))
         }
     };
     let Problem { reason, message } = match result {

@@ -56,7 +56,7 @@ fn check(
     let key = cluster_key(&schema.spec.cluster_ref, &schema.metadata);
     match (cluster_state, resources.cluster(&key)) {
         (ClusterState::NotFound, _) | (_, None) => {
-            Err((SchemaReason::ClusterNotFound, format!("{key} does not exist")))
+            Err((SchemaReason::ClusterNotFound, crate::cluster::not_found(&key)))
         }
         (ClusterState::Denied(denial), _) => {
             let reason = match denial.reason {

@@ -29,10 +29,8 @@ pub fn plan(topic: &Topic, observed: &Observed) -> Plan {
     }
     let brokers = match &observed.cluster {
         ClusterState::NotFound => {
-            return reject(
-                TopicReason::ClusterNotFound,
-                format!("Cluster {} does not exist", topic.spec.cluster_ref.name),
-            );
+            let key = crds::resource::cluster_key(&topic.spec.cluster_ref, &topic.metadata);
+            return reject(TopicReason::ClusterNotFound, crate::cluster::not_found(&key));
         }
         ClusterState::Denied(denial) => {
             let reason = match denial.reason {
