@@ -44,9 +44,9 @@ use crate::rules;
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct ConsumerGroupSpec {
-    /// The Cluster that the group belongs to. Immutable.
+    /// The Cluster that the group belongs to. Immutable once the group exists.
     pub cluster_ref: ClusterRef,
-    /// The Kafka group id. Defaults to the resource's name. Immutable.
+    /// The Kafka group id. Defaults to the resource's name. Immutable once the group exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = VISIBLE_NAME))]
     pub group_id: Option<String>,

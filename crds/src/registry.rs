@@ -111,9 +111,9 @@ pub enum ValidationMode {
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct SchemaSpec {
-    /// The Cluster whose registry holds the schema. Immutable.
+    /// The Cluster whose registry holds the schema. Immutable once the schema is registered.
     pub cluster_ref: ClusterRef,
-    /// The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable.
+    /// The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable once the schema is registered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512), regex(pattern = VISIBLE_NAME))]
     pub subject: Option<String>,

@@ -107,7 +107,9 @@ spec:
                 maxItems: 200
                 type: array
               clusterRef:
-                description: The Cluster that the workers connect to. Immutable.
+                description: >-
+                  The Cluster that the workers connect to. Immutable once the workers have a
+                  group.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -165,7 +167,7 @@ spec:
               groupId:
                 description: |-
                   The workers' group, and the prefix of their topics, sink groups and transactional ids. Defaults
-                  to `NAMESPACE.connect-NAME`. Immutable.
+                  to `NAMESPACE.connect-NAME`. Immutable once the workers have a group.
                 maxLength: 200
                 minLength: 1
                 pattern: ^[a-zA-Z0-9._-]+$
@@ -308,7 +310,7 @@ spec:
               storageTopics:
                 description: >-
                   Other names for the workers' topics, to take over those of an existing
-                  installation. Immutable.
+                  installation. Immutable once the workers have a group.
                 properties:
                   configs:
                     description: Connector configurations.

@@ -60,7 +60,7 @@ spec:
             description: Desired state of a ConsumerGroup.
             properties:
               clusterRef:
-                description: The Cluster that the group belongs to. Immutable.
+                description: The Cluster that the group belongs to. Immutable once the group exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -95,7 +95,9 @@ spec:
                 - Inherit
                 x-kubernetes-preserve-unknown-fields: true
               groupId:
-                description: The Kafka group id. Defaults to the resource's name. Immutable.
+                description: >-
+                  The Kafka group id. Defaults to the resource's name. Immutable once the group
+                  exists.
                 maxLength: 255
                 minLength: 1
                 pattern: >-

@@ -43,7 +43,9 @@ spec:
             description: Desired state of a Schema.
             properties:
               clusterRef:
-                description: The Cluster whose registry holds the schema. Immutable.
+                description: >-
+                  The Cluster whose registry holds the schema. Immutable once the schema is
+                  registered.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -131,7 +133,9 @@ spec:
                 minLength: 1
                 type: string
               subject:
-                description: The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable.
+                description: >-
+                  The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable
+                  once the schema is registered.
                 maxLength: 512
                 minLength: 1
                 pattern: >-

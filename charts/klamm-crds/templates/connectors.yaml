@@ -83,7 +83,9 @@ spec:
                 maxProperties: 2048
                 type: object
               connectRef:
-                description: The Connect in this namespace that runs the connector. Immutable.
+                description: >-
+                  The Connect in this namespace that runs the connector. Immutable once the
+                  connector has run.
                 properties:
                   name:
                     description: The Connect's name.
@@ -96,7 +98,7 @@ spec:
               connectorName:
                 description: |-
                   The connector's name in the workers, under which its offsets are stored. Defaults to `metadata.name`.
-                  Immutable.
+                  Immutable once the connector has run.
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\x00-\x20/\\%{}.]([^\x00-\x1f/\\%{}]*[^\x00-\x20/\\%{}])?$

@@ -2866,7 +2866,7 @@ spec:
             description: Desired state of a ConsumerGroup.
             properties:
               clusterRef:
-                description: The Cluster that the group belongs to. Immutable.
+                description: The Cluster that the group belongs to. Immutable once the group exists.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -2901,7 +2901,9 @@ spec:
                 - Inherit
                 x-kubernetes-preserve-unknown-fields: true
               groupId:
-                description: The Kafka group id. Defaults to the resource's name. Immutable.
+                description: >-
+                  The Kafka group id. Defaults to the resource's name. Immutable once the group
+                  exists.
                 maxLength: 255
                 minLength: 1
                 pattern: >-
@@ -4043,7 +4045,9 @@ spec:
             description: Desired state of a Schema.
             properties:
               clusterRef:
-                description: The Cluster whose registry holds the schema. Immutable.
+                description: >-
+                  The Cluster whose registry holds the schema. Immutable once the schema is
+                  registered.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -4131,7 +4135,9 @@ spec:
                 minLength: 1
                 type: string
               subject:
-                description: The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable.
+                description: >-
+                  The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable
+                  once the schema is registered.
                 maxLength: 512
                 minLength: 1
                 pattern: >-
@@ -4707,7 +4713,9 @@ spec:
                 maxItems: 200
                 type: array
               clusterRef:
-                description: The Cluster that the workers connect to. Immutable.
+                description: >-
+                  The Cluster that the workers connect to. Immutable once the workers have a
+                  group.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -4765,7 +4773,7 @@ spec:
               groupId:
                 description: |-
                   The workers' group, and the prefix of their topics, sink groups and transactional ids. Defaults
-                  to `NAMESPACE.connect-NAME`. Immutable.
+                  to `NAMESPACE.connect-NAME`. Immutable once the workers have a group.
                 maxLength: 200
                 minLength: 1
                 pattern: ^[a-zA-Z0-9._-]+$
@@ -4908,7 +4916,7 @@ spec:
               storageTopics:
                 description: >-
                   Other names for the workers' topics, to take over those of an existing
-                  installation. Immutable.
+                  installation. Immutable once the workers have a group.
                 properties:
                   configs:
                     description: Connector configurations.
@@ -5323,7 +5331,9 @@ spec:
                 maxProperties: 2048
                 type: object
               connectRef:
-                description: The Connect in this namespace that runs the connector. Immutable.
+                description: >-
+                  The Connect in this namespace that runs the connector. Immutable once the
+                  connector has run.
                 properties:
                   name:
                     description: The Connect's name.
@@ -5336,7 +5346,7 @@ spec:
               connectorName:
                 description: |-
                   The connector's name in the workers, under which its offsets are stored. Defaults to `metadata.name`.
-                  Immutable.
+                  Immutable once the connector has run.
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\x00-\x20/\\%{}.]([^\x00-\x1f/\\%{}]*[^\x00-\x20/\\%{}])?$

@@ -34,10 +34,10 @@ use crate::{Key, Kind, Span, rules};
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct ConnectorSpec {
-    /// The Connect in this namespace that runs the connector. Immutable.
+    /// The Connect in this namespace that runs the connector. Immutable once the connector has run.
     pub connect_ref: ConnectRef,
     /// The connector's name in the workers, under which its offsets are stored. Defaults to `metadata.name`.
-    /// Immutable.
+    /// Immutable once the connector has run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 255),

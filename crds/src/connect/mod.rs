@@ -48,7 +48,7 @@ pub const CONNECT_LABEL: &str = "klamm.io/connect";
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct ConnectSpec {
-    /// The Cluster that the workers connect to. Immutable.
+    /// The Cluster that the workers connect to. Immutable once the workers have a group.
     pub cluster_ref: ClusterRef,
     /// The number of workers. `klamm up` runs at most one.
     #[serde(default = "one")]
@@ -64,11 +64,11 @@ pub struct ConnectSpec {
     #[schemars(length(min = 1, max = 15))]
     pub listener: Option<String>,
     /// The workers' group, and the prefix of their topics, sink groups and transactional ids. Defaults
-    /// to `NAMESPACE.connect-NAME`. Immutable.
+    /// to `NAMESPACE.connect-NAME`. Immutable once the workers have a group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 200), regex(pattern = r"^[a-zA-Z0-9._-]+$"))]
     pub group_id: Option<String>,
-    /// Other names for the workers' topics, to take over those of an existing installation. Immutable.
+    /// Other names for the workers' topics, to take over those of an existing installation. Immutable once the workers have a group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_topics: Option<StorageTopics>,
     /// Whether source connectors write records and their positions in one transaction. A change
