@@ -2,7 +2,7 @@
 # services to klamm:29092.
 services:
   klamm:
-    image: klamm:0.4.0-dev
+    image: klamm:0.4.0
     build: {context: ., dockerfile: Containerfile}
     command: [broker]
     environment:
