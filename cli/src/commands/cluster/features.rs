@@ -138,6 +138,9 @@ async fn finalize_feature(
         (false, false) => UpgradeType::Upgrade,
     };
     admin.update_feature(feature, level, upgrade_type, args.dry_run).await?;
+    if let Some(warning) = held_back(feature, &description).filter(|_| args.level.is_none()) {
+        output::warning(warning);
+    }
     let from = description.finalized;
     output::line(match (args.dry_run, from == level) {
         (_, true) => format!("{feature} is already finalized at level {level}"),
@@ -146,9 +149,40 @@ async fn finalize_feature(
     })
 }
 
+/// Names the brokers that keep a feature below the highest level of the others, if there are any.
+fn held_back(feature: &str, description: &FeatureDescription) -> Option<String> {
+    let highest = |levels: &Option<(i16, i16)>| levels.map_or(0, |(_, max)| max);
+    let newest = description.brokers.values().map(highest).max()?;
+    let older = description.brokers.iter().filter(|(_, levels)| highest(levels) < newest);
+    let ids: Vec<String> = older.map(|(id, _)| id.to_string()).collect();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "broker(s) {} do not support level {newest} of {feature}; hint: upgrade them, and \
+             finalize again",
+            ids.join(", ")
+        )
+    })
+}
+
 async fn describe_feature(admin: &Admin, feature: &str) -> Result<FeatureDescription, Failure> {
     admin.features().await?.remove(feature).ok_or_else(|| {
         Failure::new(format!("no broker supports the feature {feature}"))
             .hint("list the features with `klamm cluster features`")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_that_are_not_upgraded_are_named() {
+        let warning = |highest: [i16; 3]| {
+            let brokers = (1..).zip(highest.map(|max| Some((1, max)))).collect();
+            held_back(METADATA_VERSION, &FeatureDescription { finalized: 9, brokers })
+        };
+        assert_eq!(warning([12, 12, 12]), None);
+        let mixed = warning([12, 9, 9]).unwrap_or_default();
+        assert!(mixed.starts_with("broker(s) 2, 3 do not support level 12 of klamm."), "{mixed}");
+    }
 }
