@@ -14,7 +14,8 @@ use crate::image;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The largest compressed image that may be released.
 const IMAGE_BYTES_MAX: usize = 25_000_000;
-const IMAGE_ZSTD_LEVEL: i32 = 19;
+/// The highest level. Its window of up to 128 MiB is the largest that `zstd` accepts by default.
+const IMAGE_ZSTD_LEVEL: i32 = 22;
 
 /// Build the binary archive, image, charts, install.yaml, SBOM and checksums of a release.
 #[derive(clap::Args)]
