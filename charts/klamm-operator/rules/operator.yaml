@@ -82,6 +82,7 @@ groups:
           max by (resource, type, reason) (klamm_operator_condition{
             type=~"VolumeAtRisk|RecordsKept|RecordsLost" # generated: critical conditions
           }) > 0
+        for: 2m
         labels: {severity: critical}
         annotations:
           summary: >-

@@ -55,9 +55,11 @@ tests:
     input_series:
       - {series: 'klamm_operator_condition{resource="Topic shop/orders",type="RecordsKept"}', values: '1x40'}
       - {series: 'klamm_operator_condition{resource="Cluster shop/demo",type="Unreplicated"}', values: '1x40'}
+      # `kubectl klamm replace` deletes a claim just before its pod.
+      - {series: 'klamm_operator_condition{resource="Cluster shop/demo",type="VolumeAtRisk"}', values: '_ _ 1 stale'}
     promql_expr_test:
       - expr: count by (alertname, type) (ALERTS{alertstate="firing",type!=""})
-        eval_time: 1m
+        eval_time: 2m
         exp_samples:
           - {value: 1, labels: '{alertname="KlammDataAtRisk",type="RecordsKept"}'}
       - expr: count by (alertname, type) (ALERTS{alertstate="firing",severity="warning",type!=""})
