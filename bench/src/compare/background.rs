@@ -11,7 +11,7 @@ use anyhow::Result;
 use loadgen::Plan;
 
 use super::cloud_disk::{BYTES_PER_SECOND, BenchDisk, DiskKind};
-use super::defaults::{keyed_load, run_pairs};
+use super::defaults::{keyed_load, run_rounds};
 use super::report::Target::{AtLeast, AtMost};
 use super::{Args, median, report, settings, verified_fetch, wait_for_deletion};
 use crate::latency;
@@ -73,7 +73,7 @@ pub(super) fn run(args: &Args) -> Result<String> {
         println!("background: {}", kind.name());
         let disk = BenchDisk::create(kind, 1)?.with_memory(MEMORY_BYTES);
         let measure = |live: &Target| Trial { disk: &disk, live, seconds: args.seconds }.run();
-        let pairs = run_pairs(args, &disk, args.partitions, measure)?;
+        let pairs = run_rounds(args, &disk, args.partitions, measure)?.into_pairs()?;
         table += &latency_rows(kind, &pairs);
         table += &throughput_rows(kind, &pairs)?;
     }

@@ -42,18 +42,30 @@ struct KeyedRound {
     writes_per_second: f64,
 }
 
+/// A disk, its number of brokers, and the target for a broker's write requests per second.
+type KeyedSetup = (DiskKind, i32, Option<f64>);
+
+pub(super) const ONE_BROKER: &[KeyedSetup] =
+    &[(DiskKind::Limited, 1, None), (DiskKind::Plain, 1, Some(600.0))];
+pub(super) const THREE_BROKERS: &[KeyedSetup] = &[(DiskKind::Limited, 3, Some(150.0))];
+
 /// Sends 1 MB/s to 500 partitions, and returns a Markdown table.
-pub(super) fn keyed(args: &Args) -> Result<String> {
+pub(super) fn keyed(args: &Args, setups: &[KeyedSetup]) -> Result<String> {
     let mut table = String::from(report::TABLE_HEADER);
-    for (kind, brokers, writes_max) in [
-        (DiskKind::Limited, 1, None),
-        (DiskKind::Plain, 1, Some(600.0)),
-        (DiskKind::Limited, 3, Some(150.0)),
-    ] {
+    for &(kind, brokers, writes_max) in setups {
         let name = format!("replication factor {brokers}, {}", kind.name());
         println!("keyed: {name}");
         let disk = BenchDisk::create(kind, brokers)?;
-        let pairs = run_pairs(args, &disk, 500, |target| measure_keyed(&disk, target))?;
+        let rounds = run_rounds(args, &disk, 500, |target| measure_keyed(&disk, target))?;
+        let klamm = median(rounds.klamm.iter().map(|round| round.writes_per_second));
+        let verdict = writes_max.map(|limit| AtMost(limit).evaluate(klamm)).unwrap_or_default();
+        if let Err(error) = &rounds.kafka {
+            let p99 = median(rounds.klamm.iter().map(|round| round.p99_ms));
+            writeln!(table, "| {name}: p99 | {p99:.3} ms | {error:#} | | |")?;
+            writeln!(table, "| … write requests per broker | {klamm:.0}/s | | | {verdict} |")?;
+            continue;
+        }
+        let pairs = rounds.into_pairs()?;
         let p99: Vec<_> = pairs.iter().map(|(klamm, kafka)| (klamm.p99_ms, kafka.p99_ms)).collect();
         table += &report::row(
             &format!("{name}: p99"),
@@ -61,9 +73,7 @@ pub(super) fn keyed(args: &Args) -> Result<String> {
             &p99,
             writes_max.is_none().then_some(AtMost(1.0)),
         );
-        let klamm = median(pairs.iter().map(|(klamm, _)| klamm.writes_per_second));
         let kafka = median(pairs.iter().map(|(_, kafka)| kafka.writes_per_second));
-        let verdict = writes_max.map(|limit| AtMost(limit).evaluate(klamm)).unwrap_or_default();
         writeln!(
             table,
             "| … write requests per broker | {klamm:.0}/s | {kafka:.0}/s | | {verdict} |"
@@ -99,7 +109,8 @@ pub(super) fn perf_test(args: &Args, tools: &Kafka) -> Result<String> {
     {
         let disk = BenchDisk::create(kind, 1)?;
         let pairs =
-            run_pairs(args, &disk, args.partitions, |target| measure_perf_test(tools, target))?;
+            run_rounds(args, &disk, args.partitions, |target| measure_perf_test(tools, target))?
+                .into_pairs()?;
         let rates: Vec<_> = pairs
             .iter()
             .map(|(klamm, kafka)| (klamm.mib_per_second, kafka.mib_per_second))
@@ -138,16 +149,30 @@ fn measure_perf_test(tools: &Kafka, target: &Target) -> Result<PerfTestRound> {
     })
 }
 
-/// Measures Klamm and Kafka in ABBA order, each time with a new topic. One more pair warms them up.
-pub(super) fn run_pairs<T>(
+/// The results of both systems, without the round that warms them up.
+pub(super) struct Rounds<T> {
+    klamm: Vec<T>,
+    kafka: Result<Vec<T>>,
+}
+
+impl<T> Rounds<T> {
+    pub(super) fn into_pairs(self) -> Result<Vec<(T, T)>> {
+        Ok(self.klamm.into_iter().zip(self.kafka?).collect())
+    }
+}
+
+/// Measures Klamm and Kafka in ABBA order, each time with a new topic. One more pair warms them up. If Kafka fails, it
+/// is stopped and Klamm goes on alone, because three JVMs can overload a small machine until requests time out.
+pub(super) fn run_rounds<T>(
     args: &Args,
     disk: &BenchDisk,
     partitions: i32,
     measure: impl Fn(&Target) -> Result<T>,
-) -> Result<Vec<(T, T)>> {
+) -> Result<Rounds<T>> {
     let klamm = disk.launch("klamm", Product::Klamm(args.klamm.clone()), &args.settings)?;
-    let kafka = disk.launch("kafka", Product::kafka()?, &[super::KAFKA_DELETE_DELAY.to_owned()])?;
-    let mut pairs = Vec::new();
+    let mut kafka =
+        Ok(disk.launch("kafka", Product::kafka()?, &[super::KAFKA_DELETE_DELAY.to_owned()])?);
+    let (mut klamm_results, mut kafka_results) = (Vec::new(), Vec::new());
     let started_at = Instant::now();
     for number in 0..=args.pairs {
         let run_round = |cluster: &Cluster| -> Result<T> {
@@ -158,13 +183,21 @@ pub(super) fn run_pairs<T>(
             wait_for_deletion(&target.pids)?;
             Ok(result)
         };
-        pairs.push(if number % 2 == 0 {
-            (run_round(&klamm)?, run_round(&kafka)?)
-        } else {
-            let kafka_result = run_round(&kafka)?;
-            (run_round(&klamm)?, kafka_result)
-        });
+        let is_klamm_first = number % 2 == 0;
+        for is_klamm in [is_klamm_first, !is_klamm_first] {
+            if is_klamm {
+                klamm_results.push(run_round(&klamm).context("Klamm's round failed")?);
+            } else if let Ok(cluster) = &kafka {
+                match run_round(cluster).context("Kafka's round failed") {
+                    Ok(result) => kafka_results.push(result),
+                    Err(error) => kafka = Err(error),
+                }
+            }
+        }
         println!("  {number} of {} pairs after {} s", args.pairs, started_at.elapsed().as_secs());
     }
-    Ok(pairs.split_off(1))
+    Ok(Rounds {
+        klamm: klamm_results.split_off(1),
+        kafka: kafka.map(|_| kafka_results.split_off(1)),
+    })
 }

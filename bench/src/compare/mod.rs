@@ -80,7 +80,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 12 * GB)]
     restart_bytes: u64,
     /// Only these parts: start, replicated, fsync, shapes, restart, topics, backlog, cluster, keyed,
-    /// perf-test, neighbor, background.
+    /// perf-test, neighbor, background, keyed-cluster.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// A further broker setting for Klamm, `key=value`.
@@ -106,7 +106,7 @@ struct Mode {
 
 /// The parts of the comparison. `cluster` uses three brokers each, with three replicas and a
 /// minimum ISR of two.
-const PARTS: [&str; 12] = [
+const PARTS: [&str; 13] = [
     "start",
     "replicated",
     "fsync",
@@ -119,6 +119,7 @@ const PARTS: [&str; 12] = [
     "perf-test",
     "neighbor",
     "background",
+    "keyed-cluster",
 ];
 
 /// 10 MB/s of 1 KiB records. Kafka does not fsync in either mode.
@@ -274,7 +275,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         compare_clusters(args)?;
     }
     if is_selected("keyed") {
-        println!("\n### keyed\n\n{}", defaults::keyed(args)?);
+        println!("\n### keyed\n\n{}", defaults::keyed(args, defaults::ONE_BROKER)?);
     }
     if is_selected("perf-test") {
         println!("\n### perf-test\n\n{}", defaults::perf_test(args, &jars)?);
@@ -284,6 +285,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     if is_selected("background") {
         println!("\n### background\n\n{}", background::run(args)?);
+    }
+    if is_selected("keyed-cluster") {
+        println!("\n### keyed-cluster\n\n{}", defaults::keyed(args, defaults::THREE_BROKERS)?);
     }
     Ok(())
 }
