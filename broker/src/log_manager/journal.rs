@@ -22,6 +22,9 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 const HEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// The journal keeps room for the appends of this many intervals.
 const ROOM_INTERVALS: u64 = 8;
+/// With many runs, it keeps this much room for each, up to the appends of this many intervals.
+const ROOM_BYTES_PER_RUN: u64 = 8 << 10;
+const ROOM_INTERVALS_MAX: u64 = 50;
 const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 /// The number of overdue segments that are written back in each interval.
 const OVERDUE_BATCH: usize = 8;
@@ -187,6 +190,15 @@ fn is_running(logs: &LogManager) -> bool {
     !logs.node.lifecycle.is_stopping() && logs.disk_failure.reason().is_none()
 }
 
+/// Returns the bytes that should be free, if `demand` was appended in the last interval.
+///
+/// The journal cannot grow while the disk is slow. Once it is full, each log that gets a record needs a flush, and
+/// thousands of those keep the disk slow. So the room lasts longer if more logs depend on it.
+fn wanted_room(demand: u64, runs: u64, file_bytes: u64) -> u64 {
+    let for_runs = (runs * ROOM_BYTES_PER_RUN).min(ROOM_INTERVALS_MAX * demand).min(file_bytes / 4);
+    for_runs.max(ROOM_INTERVALS * demand)
+}
+
 async fn keep_room(logs: &Arc<LogManager>, mut size: Option<u64>) {
     let clock = &logs.node.world.clock;
     let journal = logs.log_dir.journal();
@@ -204,7 +216,7 @@ async fn keep_room(logs: &Arc<LogManager>, mut size: Option<u64>) {
         let stats = journal.stats();
         let demand = (stats.end + stats.overflow_bytes) - (previous.end + previous.overflow_bytes);
         previous = stats;
-        let free_bytes = ROOM_INTERVALS * demand;
+        let free_bytes = wanted_room(demand, stats.runs, limits.file_bytes);
         let is_header_due = stats.limit < stats.end + free_bytes
             || (stats.recorded_synced < stats.end && clock.tick() >= header_due_at);
         if is_header_due {
@@ -255,5 +267,26 @@ mod tests {
         let sizes =
             [-1, 4864 << 20, 5000 << 20].map(|limit| super::default_size(4960 << 20, limit) >> 20);
         assert_eq!(sizes, [155, 48, 38]);
+    }
+
+    #[test]
+    fn room_lasts_longer_if_many_logs_depend_on_it() {
+        // The KiB of the last interval, the runs, the maximum size in MiB, and the KiB of room.
+        let cases = [
+            (0, 3000, 256, 0),
+            (300, 12, 256, 2400),
+            (300, 1000, 256, 8000),
+            (300, 3000, 256, 15_000),
+            (300, 3000, 32, 8192),
+            (10, 10_000, 256, 500),
+            (5000, 3000, 256, 40_000),
+        ];
+        for (demand, runs, size, room) in cases {
+            assert_eq!(
+                super::wanted_room(demand << 10, runs, size << 20),
+                room << 10,
+                "{demand} KiB for {runs} runs"
+            );
+        }
     }
 }

@@ -438,6 +438,15 @@ fn appends_to_a_segment_that_has_lost_synced_bytes_are_kept() {
 }
 
 #[test]
+fn first_flush_of_a_new_log_can_wait_like_a_later_one() {
+    check(|machine, mut fixture| {
+        append_synced(&mut fixture, &["a"]);
+        assert!(fixture.log.can_defer_flush());
+        assert_eq!(values(&mut machine.lose_power(fixture)), ["a"]);
+    });
+}
+
+#[test]
 fn first_append_after_a_roll_needs_a_flush() {
     check(|_, mut fixture| {
         fixture.log.set_config(Arc::new(LogConfig { segment_bytes: 100, ..LogConfig::default() }));

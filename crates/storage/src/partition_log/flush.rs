@@ -112,7 +112,7 @@ impl PartitionLog {
     pub fn can_defer_flush(&self) -> bool {
         self.flush_progress.has_unsynced_records()
             && !self.needs_flush()
-            && !self.segments.is_dir_dirty()
+            && !self.segments.has_unjournaled_dir_changes()
             && !self.producers.has_pending_snapshots()
     }
 }

@@ -153,6 +153,12 @@ impl SegmentList {
         self.unsynced != DirChanges::None
     }
 
+    /// Whether the directory has unsynced changes other than its creation with a first segment, which a replay of the
+    /// journal repeats.
+    pub(crate) fn has_unjournaled_dir_changes(&self) -> bool {
+        self.is_dir_dirty() && (self.unsynced != DirChanges::Created || self.len() > 1)
+    }
+
     /// Switches to a segment that compaction has written, which replaces those up to the one at `last_replaced_base`.
     pub(crate) fn replace(&mut self, mut new_segment: Segment, last_replaced_base: Offset) {
         let from = self.segments.partition_point(|segment| segment.base < new_segment.base);
