@@ -1,6 +1,6 @@
 # Klamm's image: `docker build -f Containerfile -t klamm:0.4.0 .` It needs BuildKit or Podman.
 # `cargo xtask image` writes the same as an archive, without a daemon.
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /klamm
 COPY . .
 # `dev` builds fastest and is not optimized. `release` is optimized, and `shipped` is also smaller.

@@ -69,7 +69,7 @@ pub(crate) fn text_batch(codec: Codec, records: usize, record_bytes: usize, seed
         "currency", "status",
     ];
     let random = filler(seed + records * record_bytes);
-    let mut fields = random[seed..].chunks_exact(4).map(|bytes| {
+    let mut fields = random[seed..].as_chunks::<4>().0.iter().map(|bytes| {
         let word = |byte: u8| WORDS[usize::from(byte) % WORDS.len()];
         let number = u16::from_be_bytes([bytes[2], bytes[3]]);
         format!(r#"{{"{}":"{}-{number}"}},"#, word(bytes[0]), word(bytes[1]))

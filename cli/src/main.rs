@@ -72,34 +72,12 @@ fn disable_huge_pages() {
     }
 }
 
-/// The index of mimalloc's `purge_delay` option, for which the Rust bindings have no constant.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-
 /// Makes mimalloc return freed memory after 10 ms instead of one second. For a broker that reads
 /// hundreds of megabytes per second, the default retains a third of its resident size. Throughput
 /// is the same.
 fn shorten_purge_delay() {
     // Respect an explicit setting in mimalloc's own environment variable.
     if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
-        #[expect(
-            unsafe_code,
-            reason = "there is no safe way to configure the allocator after the process has started"
-        )]
-        // SAFETY: the call only stores a number, and no other thread exists yet.
-        unsafe {
-            libmimalloc_sys::mi_option_set(PURGE_DELAY, 10);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    /// Fails if a mimalloc upgrade changes the option's index.
-    #[test]
-    fn purge_delay_index_matches_mimalloc() {
-        #[expect(unsafe_code, reason = "there is no safe API for this option")]
-        // SAFETY: the call only reads a number.
-        let milliseconds = unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) };
-        assert_eq!(milliseconds, 1000);
+        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 10);
     }
 }

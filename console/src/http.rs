@@ -11,7 +11,7 @@ use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
 use hyper::header::{self, AsHeaderName, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, StatusCode};
-use maud::Markup;
+use maud::Html;
 
 pub(crate) use crate::base_path::{BASE_PATH, local, route};
 use crate::problem::{Problem, Result};
@@ -215,7 +215,7 @@ pub(crate) fn stream(
     typed(StatusCode::OK, media_type, Box::pin(StreamBody::new(frames)))
 }
 
-pub(crate) fn html(status: StatusCode, markup: Markup) -> Response {
+pub(crate) fn html(status: StatusCode, markup: Html) -> Response {
     bytes(status, "text/html; charset=utf-8", markup.into_string())
 }
 

@@ -45,6 +45,7 @@ pub mod topic;
 pub mod user;
 mod values;
 pub mod yaml;
+mod yaml_tree;
 
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use cluster_ref::ClusterRef;
@@ -64,6 +65,7 @@ pub use rules::{FieldError, validate};
 pub use topic::{Topic, TopicSpec, TopicStatus};
 pub use user::{User, UserSpec, UserStatus};
 pub use values::{duration, limit, quantity, scalar};
+pub use yaml_tree::yaml_values;
 
 /// The API group of all kinds.
 pub const GROUP: &str = "klamm.io";

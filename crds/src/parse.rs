@@ -11,13 +11,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::de::{DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, de};
-use serde_json::{Map, Number, Value};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
 use serde_saphyr::Spanned;
 
 use crate::rules::{FieldError, HasRules, rule_violations};
-use crate::schema::{self, field_path, item_path, nearest};
+use crate::schema::{self, field_path, nearest};
+use crate::yaml_tree::{Locations, Node, read_documents, split_locations};
 use crate::{API_VERSION, GROUP, Kind, Resource};
 
 /// Maximum number of YAML documents in one input.
@@ -81,7 +81,7 @@ pub fn parse(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
 
 /// Splits a sequence of JSON objects; `None` if `text` is anything else.
 fn json_objects(text: &str) -> Option<Vec<&str>> {
-    let mut values = serde_json::Deserializer::from_str(text).into_iter::<de::IgnoredAny>();
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     let (mut objects, mut start) = (Vec::new(), 0);
     while let Some(value) = values.next() {
         value.ok()?;
@@ -120,15 +120,14 @@ fn parse_yaml(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
             max_depth: DEPTH_MAX,
         },
     };
-    let documents: Vec<Spanned<Node>> =
-        match serde_saphyr::from_multiple_with_options(text, options) {
-            Ok(documents) => documents,
-            Err(error) => return vec![Err(yaml_error(&error, source))],
-        };
+    let documents = match read_documents(text, options) {
+        Ok(documents) => documents,
+        Err(error) => return vec![Err(yaml_error(&error, source))],
+    };
     let mut results = Vec::new();
     for document in documents.into_iter().flat_map(items) {
         let mut locations = BTreeMap::new();
-        let value = split_locations(document, "", &mut locations);
+        let value = split_locations(document, text, "", &mut locations);
         if value.is_null() {
             continue;
         }
@@ -151,108 +150,6 @@ fn parse_yaml(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
         }
     }
     results
-}
-
-/// A YAML value with the source location of each child.
-enum Node {
-    Leaf(Value),
-    List(Vec<Spanned<Node>>),
-    Fields(Vec<(Spanned<String>, Spanned<Node>)>),
-}
-
-impl<'de> Deserialize<'de> for Node {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NodeVisitor)
-    }
-}
-
-struct NodeVisitor;
-
-impl<'de> Visitor<'de> for NodeVisitor {
-    type Value = Node;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a YAML value")
-    }
-
-    fn visit_bool<E: de::Error>(self, it: bool) -> Result<Node, E> {
-        Ok(Node::Leaf(Value::Bool(it)))
-    }
-
-    fn visit_i64<E: de::Error>(self, it: i64) -> Result<Node, E> {
-        Ok(Node::Leaf(Value::Number(it.into())))
-    }
-
-    fn visit_u64<E: de::Error>(self, it: u64) -> Result<Node, E> {
-        Ok(Node::Leaf(Value::Number(it.into())))
-    }
-
-    fn visit_f64<E: de::Error>(self, it: f64) -> Result<Node, E> {
-        // JSON cannot represent infinity or NaN. As strings, they fail wherever a number is
-        // expected.
-        let value = Number::from_f64(it).map_or(Value::String(it.to_string()), Value::Number);
-        Ok(Node::Leaf(value))
-    }
-
-    fn visit_str<E: de::Error>(self, it: &str) -> Result<Node, E> {
-        Ok(Node::Leaf(Value::String(it.to_owned())))
-    }
-
-    fn visit_unit<E: de::Error>(self) -> Result<Node, E> {
-        Ok(Node::Leaf(Value::Null))
-    }
-
-    fn visit_none<E: de::Error>(self) -> Result<Node, E> {
-        Ok(Node::Leaf(Value::Null))
-    }
-
-    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
-        Node::deserialize(deserializer)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
-        let mut list = Vec::new();
-        while let Some(item) = items.next_element()? {
-            list.push(item);
-        }
-        Ok(Node::List(list))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Node, A::Error> {
-        let mut fields = Vec::new();
-        while let Some(entry) = entries.next_entry()? {
-            fields.push(entry);
-        }
-        Ok(Node::Fields(fields))
-    }
-}
-
-type Locations = BTreeMap<String, (u64, u64)>;
-
-/// Converts a node to a JSON value and records the location of each field, which is that of its
-/// key.
-fn split_locations(node: Spanned<Node>, path: &str, locations: &mut Locations) -> Value {
-    let location = (node.referenced.line(), node.referenced.column());
-    locations.entry(path.to_owned()).or_insert(location);
-    match node.value {
-        Node::Leaf(value) => value,
-        Node::List(items) => Value::Array(
-            items
-                .into_iter()
-                .enumerate()
-                .map(|(index, item)| split_locations(item, &item_path(path, index), locations))
-                .collect(),
-        ),
-        Node::Fields(fields) => {
-            let mut object = Map::new();
-            for (key, value) in fields {
-                let path = field_path(path, &key.value);
-                locations.insert(path.clone(), (key.referenced.line(), key.referenced.column()));
-                object.insert(key.value, split_locations(value, &path, locations));
-            }
-            Value::Object(object)
-        }
-    }
 }
 
 /// Returns the location of the field at `path`, or of its nearest existing parent.

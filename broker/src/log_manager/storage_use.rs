@@ -97,7 +97,7 @@ impl StorageUse {
 
     pub(crate) fn remove(&self, bytes: u64) {
         // Saturate at zero, in case some bytes are subtracted twice.
-        let _ = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+        let _ = self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             Some(used.saturating_sub(bytes))
         });
     }

@@ -16,7 +16,7 @@ impl Partition {
     /// leader may lack.
     pub(crate) fn first_offset_to_keep(&self, plan: Truncation) -> Option<Offset> {
         if plan.is_rewind() {
-            return Some(plan.to).filter(|_| self.log.state().start() < self.log.state().end());
+            return (self.log.state().start() < self.log.state().end()).then_some(plan.to);
         }
         let state = self.log.state();
         let last_epoch = self.log.epochs().epoch_of(state.end() - 1);

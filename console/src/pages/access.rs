@@ -11,7 +11,7 @@ use client::admin::{
 use crds::Resource;
 use diagnostics::names::{check_acl, check_name, visible};
 use diagnostics::text::pluralize;
-use maud::{Markup, html};
+use maud::{Html, html};
 use wire::acl::CLUSTER_NAME;
 
 use super::widgets::{
@@ -32,7 +32,7 @@ const QUOTAS: [(&str, &str); 3] = [
 ];
 
 /// A list that can be narrowed, or advice if it is empty.
-fn listing(ctx: &Context, noun: &str, advice: &str, content: Option<Markup>) -> Markup {
+fn listing(ctx: &Context, noun: &str, advice: &str, content: Option<Html>) -> Html {
     html! {
         (search(ctx, &format!("Filter {noun}")))
         div.card id="list" data-live="manual" { (content.unwrap_or_else(|| empty(&format!("No {noun}"), advice))) }
@@ -165,7 +165,7 @@ fn acl_of(ctx: &Context, operation: &str) -> Result<Acl> {
     })
 }
 
-fn resource(acl: &Acl) -> Markup {
+fn resource(acl: &Acl) -> Html {
     html! { (acl.resource_type.name()) " " code.data { (visible(&acl.resource_name)) } @if acl.pattern_type == PatternType::Prefixed { " " (badge("plain", "prefix")) } }
 }
 
@@ -226,7 +226,7 @@ pub(crate) async fn acls(ctx: &Context) -> Result<Page> {
     Ok(Page::new("acls", "ACLs", content).with_actions(actions))
 }
 
-fn application_fields() -> Markup {
+fn application_fields() -> Html {
     html! {
         (super::widgets::hidden(&[("permission", "Allow"), ("type", "Topic")]))
         div.columns { label { "User" input name="principal" required; } (select("As", "role", &["Producer", "Consumer"], "")) }

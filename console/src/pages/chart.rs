@@ -1,6 +1,6 @@
 //! Line charts of recent history, as SVG.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::widgets::count;
 use crate::sample::History;
@@ -21,7 +21,7 @@ pub(super) fn chart<const N: usize>(
     title: &str,
     history: &History<N>,
     series: &[(usize, &str)],
-) -> Markup {
+) -> Html {
     let (first, last) = (history.front().map_or(0, |it| it.0), history.back().map_or(0, |it| it.0));
     let span = (last - first).max(SPAN_MIN_MS);
     let top = axis_max(

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use diagnostics::facts::Facts;
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::reader::Query;
 use serde_json::Value;
 
@@ -46,7 +46,7 @@ pub(super) struct Connectors {
 }
 
 impl Connectors {
-    pub(super) fn notices(&self) -> Markup {
+    pub(super) fn notices(&self) -> Html {
         html! { @for gap in &self.gaps { p.notice.warn { (gap) } } }
     }
 }

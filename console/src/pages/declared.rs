@@ -2,7 +2,7 @@
 
 use client::admin::protection::{Change, Object, ObjectKind, Ownership};
 use crds::{Kind, Resource};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use crate::context::Context;
@@ -25,7 +25,7 @@ pub(super) async fn owner_notice(
     kind: ObjectKind,
     name: &str,
     may_see_spec: bool,
-) -> Result<Option<Markup>> {
+) -> Result<Option<Html>> {
     if let Some(ownership) = ctx.admin().owner(&Object::new(kind, name)).await? {
         return Ok(Some(show_owner(ctx, &ownership, may_see_spec)));
     }
@@ -41,7 +41,7 @@ pub(super) async fn owner_notice(
     Ok(notice(ctx, |it| may_see_spec && declares(it)))
 }
 
-pub(super) fn show_owner(ctx: &Context, ownership: &Ownership, may_see_spec: bool) -> Markup {
+pub(super) fn show_owner(ctx: &Context, ownership: &Ownership, may_see_spec: bool) -> Html {
     let owner = ownership.owner.to_string();
     html! {
         @if let Some(yaml) = notice(ctx, |it| may_see_spec && it.key().to_string() == owner) {
@@ -56,7 +56,7 @@ pub(super) fn show_owner(ctx: &Context, ownership: &Ownership, may_see_spec: boo
 }
 
 /// Returns the resource's YAML if one matches.
-pub(super) fn notice(ctx: &Context, matches: impl Fn(&Resource) -> bool) -> Option<Markup> {
+pub(super) fn notice(ctx: &Context, matches: impl Fn(&Resource) -> bool) -> Option<Html> {
     let resources = ctx.console.environment.resources();
     let resource = resources.iter().find(|it| matches(it))?;
     let key = resource.key();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use client::admin::mirrors::DescribedMirror;
 use diagnostics::facts::{Facts, OffsetFacts, rows};
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::connectors::{self, Connector};
 use super::widgets::{
@@ -108,12 +108,12 @@ async fn dead_letter_topics<'a>(
     topics
 }
 
-fn node(link: &str, name: &str, detail: &str, is_behind: bool) -> Markup {
+fn node(link: &str, name: &str, detail: &str, is_behind: bool) -> Html {
     html! { a.node.behind[is_behind] href=(link) { strong.name { (shorten(name, 255)) } span.muted { (detail) } } }
 }
 
 impl Flow<'_> {
-    fn sources(&self, topic: &str) -> Markup {
+    fn sources(&self, topic: &str) -> Html {
         html! {
             @for mirror in self.mirrors.iter().filter(|it| it.topics.iter().any(|it| *it.name == *topic)) {
                 @let lag = count_or_unknown(Some(mirror.lag_records).filter(|it| *it >= 0));
@@ -125,7 +125,7 @@ impl Flow<'_> {
         }
     }
 
-    fn groups(&self, ctx: &Context, topic: &str) -> Markup {
+    fn groups(&self, ctx: &Context, topic: &str) -> Html {
         let readers = self.readers.get(topic).into_iter().flatten();
         let mut readers: Vec<_> = readers
             .map(|(id, offsets)| (*id, offsets, groups::lag(self.facts, offsets.iter().copied())))
@@ -139,7 +139,7 @@ impl Flow<'_> {
         }
     }
 
-    fn group(&self, id: &str, offsets: &[&OffsetFacts], lag: Option<i64>) -> Markup {
+    fn group(&self, id: &str, offsets: &[&OffsetFacts], lag: Option<i64>) -> Html {
         let facts = self.facts;
         let per_second = facts
             .per_second(offsets.iter().filter_map(|it| it.consumed).reduce(i64::saturating_add));

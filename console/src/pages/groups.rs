@@ -11,7 +11,7 @@ use diagnostics::facts::group::{self, Uncommitted};
 use diagnostics::facts::{Facts, OffsetFacts, rows};
 use diagnostics::findings::explain_group;
 use diagnostics::text::{self, pluralize};
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::position;
 
 use super::chart::chart;
@@ -30,7 +30,7 @@ use crate::sessions::{digest, random_token};
 /// The rows of a reset's preview, and the members that a page lists.
 const LISTED_MAX: usize = 200;
 
-fn state_badge(state: &str) -> Markup {
+fn state_badge(state: &str) -> Html {
     badge(
         match state {
             "Stable" => "good",
@@ -245,7 +245,7 @@ fn show_positions(
     positions: &[Position],
     uncommitted: &[Uncommitted],
     group: &GroupDescription,
-) -> Markup {
+) -> Html {
     let (shown, links) = paginate(ctx, positions);
     let client = |partition| {
         let owner = group.members.iter().find(|member| member.partitions.contains(partition));
@@ -281,7 +281,7 @@ fn show_positions(
     html! { (table(&["Topic", "#Partition", "#Committed", "#End", "#Lag", "#Behind", "Client"], &rows)) (links) }
 }
 
-fn members(group: &GroupDescription) -> Markup {
+fn members(group: &GroupDescription) -> Html {
     let rows = html! {
         @for it in group.members.iter().take(LISTED_MAX) {
             tr {

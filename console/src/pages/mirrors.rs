@@ -4,7 +4,7 @@ use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorState, ProblemReason, spec_of,
 };
 use crds::Resource;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::widgets::{
     action_button, age, badge, count_or_unknown, empty, stat, table, topic_link, with_code,
@@ -37,7 +37,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     Ok(Page::new("mirrors", "Mirrors", content))
 }
 
-fn show(ctx: &Context, mirror: &DescribedMirror) -> Markup {
+fn show(ctx: &Context, mirror: &DescribedMirror) -> Html {
     let (state, known) =
         (MirrorState::parse(&mirror.state), |value: i64| Some(value).filter(|it| *it >= 0));
     let mut topics: Vec<_> = (mirror.topics.iter())

@@ -22,7 +22,7 @@ pub(crate) mod transactions;
 pub(crate) mod widgets;
 
 use hyper::StatusCode;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use serde_json::json;
 
 use crate::context::Context;
@@ -58,16 +58,16 @@ pub(crate) struct Page {
     section: &'static str,
     title: String,
     /// The buttons beside the title.
-    actions: Markup,
-    content: Markup,
+    actions: Html,
+    content: Html,
 }
 
 impl Page {
-    fn new(section: &'static str, title: impl Into<String>, content: Markup) -> Self {
+    fn new(section: &'static str, title: impl Into<String>, content: Html) -> Self {
         Self { section, title: title.into(), actions: html! {}, content }
     }
 
-    fn with_actions(self, actions: Markup) -> Self {
+    fn with_actions(self, actions: Html) -> Self {
         Self { actions, ..self }
     }
 }
@@ -79,9 +79,9 @@ pub(crate) enum Outcome {
     /// It was done. The browser shows the message, and leaves the page as it is.
     Notice(String),
     /// Nothing was changed. The browser shows this question in a dialog.
-    Ask(Markup),
+    Ask(Html),
     /// Nothing was changed. The browser shows this in the form.
-    Report(Markup),
+    Report(Html),
 }
 
 impl Outcome {
@@ -100,7 +100,7 @@ impl Outcome {
     }
 }
 
-fn document(title: &str, body: &Markup) -> Markup {
+fn document(title: &str, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -117,12 +117,12 @@ fn document(title: &str, body: &Markup) -> Markup {
     }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { a.brand href=(local("/")) { img src=(local("/assets/logo.svg")) alt="" width="26" height="26"; "Klamm" } }
 }
 
 /// A page without the navigation.
-pub(crate) fn bare(title: &str, content: &Markup) -> Markup {
+pub(crate) fn bare(title: &str, content: &Html) -> Html {
     document(
         title,
         &html! { main.bare id="main" { (brand()) div.card { h1 { (title) } (content) } } },
@@ -174,7 +174,7 @@ fn cluster_name(ctx: &Context) -> String {
     ctx.console.options.cluster_name.clone().or_else(declared).or_else(address).unwrap_or_default()
 }
 
-fn account(ctx: &Context) -> Markup {
+fn account(ctx: &Context) -> Html {
     html! {
         div.account {
             @if ctx.session.is_open() {

@@ -3,7 +3,7 @@
 use diagnostics::facts::{Facts, rows};
 use diagnostics::findings::{Finding, Urgency, findings};
 use diagnostics::text::{bytes, pluralize};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Page;
 use super::chart::chart;
@@ -71,7 +71,7 @@ async fn diagnose(ctx: &Context) -> Result<Facts> {
     Ok(facts)
 }
 
-fn health(facts: &Facts) -> Markup {
+fn health(facts: &Facts) -> Html {
     // Every page says so.
     let found: Vec<_> = findings(facts).into_iter().filter(|it| !it.is_note()).collect();
     let (tone, summary) = match found.first().map(|it| it.urgency) {
@@ -102,7 +102,7 @@ fn health(facts: &Facts) -> Markup {
     }
 }
 
-pub(super) fn finding(finding: &Finding) -> Markup {
+pub(super) fn finding(finding: &Finding) -> Html {
     html! {
         div.finding {
             (badge(tone_of(finding.urgency), &finding.urgency.to_string()))
@@ -119,7 +119,7 @@ fn tone_of(urgency: Urgency) -> &'static str {
     }
 }
 
-fn brokers(facts: &Facts, diagnosis: &Facts) -> Markup {
+fn brokers(facts: &Facts, diagnosis: &Facts) -> Html {
     let rows = html! {
         @for row in rows::brokers(facts) {
             @let broker = &facts.brokers[&row.id];

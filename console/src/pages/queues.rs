@@ -7,7 +7,7 @@ use client::admin::ShareOffset;
 use client::{ConsumedRecord, TopicPartition};
 use diagnostics::facts::queues::by_topic;
 use diagnostics::text::pluralize;
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::dead_letter::header;
 use records::reader::{Found, Order, Query, Step};
 use records::redrive::{self, LetterState, Options, Progress, Summary};
@@ -31,7 +31,7 @@ pub(super) async fn dead_letter_topic(ctx: &Context, group: &str) -> Result<Opti
     Ok(settings.remove("errors.deadletterqueue.topic.name").filter(|it| !it.is_empty()))
 }
 
-pub(super) fn jobs(offsets: &BTreeMap<TopicPartition, ShareOffset>) -> Markup {
+pub(super) fn jobs(offsets: &BTreeMap<TopicPartition, ShareOffset>) -> Html {
     let topics = by_topic(offsets);
     if topics.is_empty() {
         let advice = "By default, it skips the jobs that are sent before its first worker. Name its topics in `spec.queue.topics`, or with `klamm group create-queue`.";
@@ -71,7 +71,7 @@ async fn progress(ctx: &Context, topic: &str, letters: &[Found]) -> BTreeMap<Str
     known
 }
 
-fn redrive_state(progress: &BTreeMap<String, Progress>, letter: &ConsumedRecord) -> Markup {
+fn redrive_state(progress: &BTreeMap<String, Progress>, letter: &ConsumedRecord) -> Html {
     let progress = header::<String>(letter, "topic").and_then(|it| progress.get(&it));
     match progress.map(|it| it.state(letter.partition, letter.offset)) {
         None => html! { (UNKNOWN) },
@@ -106,7 +106,7 @@ pub(super) async fn section(
     group: &str,
     topics: &BTreeSet<&str>,
     pending: u64,
-) -> Markup {
+) -> Html {
     let topic = match dead_letter_topic(ctx, group).await {
         Ok(Some(topic)) => topic,
         Ok(None) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::admin::protection::{Change, ObjectKind};
 use client::admin::schemas::escape;
 use diagnostics::names::{check_name, visible};
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::codec::{get, items, text, versions_path};
 use records::json;
 use serde_json::{Value, json};
@@ -92,7 +92,7 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
     )))
 }
 
-fn fields(subject: &Markup, latest: &Value) -> Markup {
+fn fields(subject: &Html, latest: &Value) -> Html {
     let references =
         Some(&latest["references"]).filter(|it| !items(it).is_empty()).map(Value::to_string);
     html! {
@@ -164,7 +164,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     Ok(Page::new("schemas", subject, content).with_actions(actions))
 }
 
-fn difference(old: &str, new: &str) -> Markup {
+fn difference(old: &str, new: &str) -> Html {
     const CONTEXT_LINES: usize = 4;
     let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new);
     html! {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::admin::{ConfigEntry, ConfigResource, ConfigSource};
 use diagnostics::text::pluralize;
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::units;
 
 use super::Outcome;
@@ -42,7 +42,7 @@ fn inherited(entry: &ConfigEntry, level: Option<ConfigSource>) -> String {
     }
 }
 
-pub(super) fn list(ctx: &Context, entries: &[&ConfigEntry], editor: Option<Editor<'_>>) -> Markup {
+pub(super) fn list(ctx: &Context, entries: &[&ConfigEntry], editor: Option<Editor<'_>>) -> Html {
     let rows = html! { @for entry in entries { tr {
         td { code { (entry.name) } }
         td { code title=[&entry.value] { (shown_value(entry)) } }

@@ -7,7 +7,7 @@ use client::admin::{ConfigEntry, ConfigResource, ConfigSource, NewTopic, OffsetS
 use client::{Isolation, TopicMetadata, TopicPartition};
 use diagnostics::facts::{Facts, GroupFacts, rows};
 use diagnostics::text::pluralize;
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::position::find_topic;
 use records::reader::{Cursor, Query};
 
@@ -108,7 +108,7 @@ fn records_url(topic: &str, partition: &str) -> String {
     url("/ui/records", &[("topic", topic), ("partition", partition)])
 }
 
-fn health(topic: &rows::TopicRow) -> Markup {
+fn health(topic: &rows::TopicRow) -> Html {
     match (topic.without_leader, topic.replicas - topic.in_sync.min(topic.replicas)) {
         (0, 0) => badge("good", "healthy"),
         (0, behind) => badge("warn", &format!("{behind} out of sync")),
@@ -177,7 +177,7 @@ async fn partitions(
     topic: &TopicMetadata,
     facts: &Facts,
     is_tiered: bool,
-) -> Markup {
+) -> Html {
     let all: Vec<_> = topic.partitions.iter().collect();
     let (shown, links) = paginate(ctx, &all);
     let led: BTreeSet<_> = shown
@@ -221,7 +221,7 @@ async fn partitions(
     html! { @if let Some(cause) = &failure { (problem(cause)) } (table(&headings[..6 + usize::from(is_tiered)], &rows)) (links) }
 }
 
-fn groups(name: &str, facts: &Facts) -> Markup {
+fn groups(name: &str, facts: &Facts) -> Html {
     const SHOWN: usize = 20;
     let readers =
         facts.groups.iter().filter(|(_, group)| group.offsets.iter().any(|it| it.topic == name));
@@ -244,7 +244,7 @@ fn show_settings(
     ctx: &Context,
     settings: &BTreeMap<String, ConfigEntry>,
     editor: Option<settings::Editor<'_>>,
-) -> Markup {
+) -> Html {
     let is_notable = |it: &&ConfigEntry| {
         it.source == ConfigSource::Topic
             || ["cleanup.policy", "retention.ms", "min.insync.replicas"].contains(&&*it.name)

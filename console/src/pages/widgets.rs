@@ -1,7 +1,7 @@
 //! The parts that pages are made of.
 
 use diagnostics::names::visible;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::Outcome;
 use crate::context::Context;
@@ -49,7 +49,7 @@ pub(super) fn age(ms: Option<i64>) -> String {
 }
 
 /// A timestamp, which the browser shows in its own time zone.
-pub(super) fn time(ms: i64) -> Markup {
+pub(super) fn time(ms: i64) -> Html {
     match jiff::Timestamp::from_millisecond(ms) {
         Ok(timestamp) if ms >= 0 => html! { time datetime=(timestamp) { (utc(ms)) "Z" } },
         _ => html! { "none" },
@@ -67,19 +67,19 @@ pub(super) fn shorten(text: &str, length: usize) -> String {
 }
 
 /// `tone` is `good`, `warn`, `bad`, `info` or `plain`.
-pub(super) fn badge(tone: &str, text: &str) -> Markup {
+pub(super) fn badge(tone: &str, text: &str) -> Html {
     html! { span class={ "badge " (tone) } { (text) } }
 }
 
-pub(super) fn topic_link(name: &str) -> Markup {
+pub(super) fn topic_link(name: &str) -> Html {
     html! { a.name href=(url("/ui/topic", &[("name", name)])) { (name) } }
 }
 
-pub(super) fn group_link(id: &str) -> Markup {
+pub(super) fn group_link(id: &str) -> Html {
     html! { a.name href=(url("/ui/group", &[("id", id)])) { @if id.is_empty() { em { "empty id" } } (shorten(&visible(id), 200)) } }
 }
 
-pub(crate) fn problem(problem: &Problem) -> Markup {
+pub(crate) fn problem(problem: &Problem) -> Html {
     html! {
         div.notice.bad role="alert" {
             p.sentence { (problem.message) }
@@ -89,24 +89,24 @@ pub(crate) fn problem(problem: &Problem) -> Markup {
 }
 
 /// Shows the parts between backticks as code.
-pub(super) fn with_code(text: &str) -> Markup {
+pub(super) fn with_code(text: &str) -> Html {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
-pub(super) fn empty(title: &str, advice: &str) -> Markup {
+pub(super) fn empty(title: &str, advice: &str) -> Html {
     html! { div.empty { strong { (title) } p { (with_code(advice)) } } }
 }
 
-pub(super) fn stat(label: &str, value: impl Render) -> Markup {
+pub(super) fn stat(label: &str, value: impl ToHtml) -> Html {
     html! { div.stat { dt { (label) } dd { (value) } } }
 }
 
-pub(super) fn card(title: &str, content: &Markup) -> Markup {
+pub(super) fn card(title: &str, content: &Html) -> Html {
     html! { section.card { h2 { (title) } (content) } }
 }
 
 /// A heading that starts with `#` belongs to a column of numbers.
-pub(super) fn table(headings: &[&str], rows: &Markup) -> Markup {
+pub(super) fn table(headings: &[&str], rows: &Html) -> Html {
     html! {
         div.table {
             table {
@@ -129,8 +129,8 @@ pub(super) fn sorted_table<T>(
     ctx: &Context,
     columns: &[Column<'_, T>],
     items: &mut [T],
-    cells: impl Fn(&T) -> Markup,
-) -> Markup {
+    cells: impl Fn(&T) -> Html,
+) -> Html {
     let chosen = ctx.request.text("sort");
     if let Some((_, Some(key))) = columns.iter().find(|(heading, _)| *heading == chosen) {
         items.sort_by_cached_key(|it| std::cmp::Reverse(key(it)));
@@ -152,17 +152,17 @@ pub(super) fn sorted_table<T>(
 }
 
 /// Says so if the sample lacks groups, so that lags can be too low.
-pub(super) fn missing_groups(facts: &diagnostics::facts::Facts) -> Markup {
+pub(super) fn missing_groups(facts: &diagnostics::facts::Facts) -> Html {
     html! { @if facts.lacks_groups { p.notice.warn { "Some groups could not be read, so their lag is left out." } } }
 }
 
 /// Copies the text of the element after its parent.
-pub(super) fn copy_button(what: &str) -> Markup {
+pub(super) fn copy_button(what: &str) -> Html {
     html! { button.small type="button" data-copies aria-label={ "Copy " (what) } { "Copy" } }
 }
 
 /// The field that narrows a list while the user types.
-pub(super) fn search(ctx: &Context, label: &str) -> Markup {
+pub(super) fn search(ctx: &Context, label: &str) -> Html {
     html! {
         form.search role="search" data-search {
             input type="search" name="q" value=(ctx.request.text("q")) placeholder=(label) aria-label=(label);
@@ -176,7 +176,7 @@ pub(super) fn is_searched(ctx: &Context, text: &str) -> bool {
 }
 
 /// Returns the requested page of `items`, and the links to the others.
-pub(super) fn paginate<'a, T>(ctx: &Context, items: &'a [T]) -> (&'a [T], Markup) {
+pub(super) fn paginate<'a, T>(ctx: &Context, items: &'a [T]) -> (&'a [T], Html) {
     let pages = items.len().div_ceil(ROWS_PER_PAGE).max(1);
     let page = ctx.request.text("page").parse().unwrap_or(1).clamp(1, pages);
     let link = |page: usize| ctx.request.url_with(&[("page", &page.to_string())]);
@@ -193,11 +193,11 @@ pub(super) fn paginate<'a, T>(ctx: &Context, items: &'a [T]) -> (&'a [T], Markup
     (&items[start..end], links)
 }
 
-pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
+pub(super) fn hidden(fields: &[(&str, &str)]) -> Html {
     html! { @for (name, value) in fields { input type="hidden" name=(name) value=(value); } }
 }
 
-pub(super) fn select(label: &str, name: &str, options: &[&str], selected: &str) -> Markup {
+pub(super) fn select(label: &str, name: &str, options: &[&str], selected: &str) -> Html {
     html! {
         label { (label) select name=(name) { @for option in options { option value=(option) selected[*option == selected] { (option) } } } }
     }
@@ -209,8 +209,8 @@ pub(super) fn form_button(
     label: &str,
     action: &str,
     submit: &str,
-    fields: &Markup,
-) -> Markup {
+    fields: &Html,
+) -> Html {
     let id = action.replace('/', "-");
     html! {
         @if !ctx.console.options.is_read_only {
@@ -226,7 +226,7 @@ pub(super) fn form_button(
     }
 }
 
-fn form_end(submit: &Markup) -> Markup {
+fn form_end(submit: &Html) -> Html {
     html! { div data-result {} div.actions { button type="button" data-closes { "Cancel" } (submit) } }
 }
 
@@ -237,7 +237,7 @@ pub(super) fn action_button(
     class: &str,
     action: &str,
     fields: &[(&str, &str)],
-) -> Markup {
+) -> Html {
     html! {
         @if !ctx.console.options.is_read_only {
             form method="post" action={ (local("/ui/")) (action) } data-action { (hidden(fields)) button class=(class) { (label) } }
@@ -267,7 +267,7 @@ pub(super) fn pin<'a>(
 }
 
 /// A field that keeps the browser from submitting a question until the user has typed a topic's name.
-pub(super) fn retype(topic: &str) -> Markup {
+pub(super) fn retype(topic: &str) -> Html {
     html! { label { "Type the topic's name to confirm" input name="typed" required pattern=(topic.replace('.', "\\.")) title=(topic) autocomplete="off"; } }
 }
 
@@ -275,7 +275,7 @@ pub(super) fn retype(topic: &str) -> Markup {
 pub(super) fn ask(
     ctx: &Context,
     title: &str,
-    consequence: &Markup,
+    consequence: &Html,
     button: &str,
     extra: &[(&str, &str)],
 ) -> Outcome {
@@ -290,7 +290,7 @@ pub(super) fn ask(
 }
 
 /// Opens a form that is posted to the same action.
-pub(super) fn dialog(ctx: &Context, title: &str, fields: &Markup, submit: &Markup) -> Outcome {
+pub(super) fn dialog(ctx: &Context, title: &str, fields: &Html, submit: &Html) -> Outcome {
     Outcome::Ask(html! {
         form.stack method="post" action=(local(&ctx.request.path)) data-action { h2 { (title) } (fields) (form_end(submit)) }
     })

@@ -50,14 +50,13 @@ pub fn murmur2(key: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     // Kafka hashes the length as a 32-bit number; keys are far below 4 GiB.
     let mut hash = SEED ^ key.len() as u32;
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        let word = u32::from_le_bytes([word[0], word[1], word[2], word[3]]);
+    let (words, rest) = key.as_chunks();
+    for word in words {
+        let word = u32::from_le_bytes(*word);
         let mut k = word.wrapping_mul(M);
         k ^= k >> 24;
         hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
-    let rest = words.remainder();
     for (index, byte) in rest.iter().enumerate() {
         hash ^= u32::from(*byte) << (8 * index);
     }

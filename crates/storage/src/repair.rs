@@ -240,7 +240,7 @@ impl<'a> Repair<'a> {
     fn known_end(&self, base: Offset) -> io::Result<Offset> {
         let path = name::file(self.dir, base, name::INDEX);
         let bytes = if self.disk.exists(&path) { self.disk.read(&path)? } else { Vec::new() };
-        let entries = bytes.chunks_exact(OffsetEntry::LEN).map(OffsetEntry::decode);
+        let entries = OffsetEntry::decode_all(&bytes);
         // The index has no checksum, but a wrong entry only leaves offsets unused.
         let indexed = entries.rev().find(|it| it.position > 0 && it.offset < i32::MAX as u32);
         let Checkpoint { recovery_point, high_watermark, .. } = self.checkpoint;
@@ -383,7 +383,7 @@ impl<'a> Repair<'a> {
             [name::TXN_INDEX, name::TXN_INDEX_COPY].map(|kind| name::file(self.dir, base, kind))
         {
             let bytes = if self.disk.exists(&path) { self.disk.read(&path)? } else { Vec::new() };
-            let entries = bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::decode);
+            let entries = AbortedEntry::decode_all(&bytes);
             markers.extend(
                 entries
                     .filter(|it| offsets.contains(&it.last_offset))

@@ -466,7 +466,7 @@ struct FailingDisk {
 impl FailingDisk {
     fn count_operation(&self) -> io::Result<()> {
         let decrement = |remaining: u32| remaining.checked_sub(1);
-        let updated = self.remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
+        let updated = self.remaining.try_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
         updated.map(drop).map_err(|_| io::Error::other("simulated power loss"))
     }
 }

@@ -3,14 +3,14 @@
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use fuser::{
-    BackgroundSession, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
-    Generation, INodeNo, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
-    WriteFlags,
+    BackgroundSession, Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem,
+    FopenFlags, Generation, INodeNo, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr,
+    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
+    ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 
 use super::disk::{Content, DirEntries, Disk, FileData, ROOT, Unsynced};
@@ -19,7 +19,6 @@ use super::disk::{Content, DirEntries, Disk, FileData, ROOT, Unsynced};
 const TTL: Duration = Duration::ZERO;
 const GENERATION: Generation = Generation(0);
 const HANDLE: FileHandle = FileHandle(0);
-const FALLOC_FL_KEEP_SIZE: i32 = 1;
 const BLOCK: u32 = 4096;
 /// The number of blocks that `statfs` reports.
 const BLOCKS: u64 = 1 << 20;
@@ -138,22 +137,13 @@ impl Filesystem for FuseDisk {
         &self,
         _: &Request,
         id: INodeNo,
-        _: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<fuser::BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
         let mut disk = self.disk();
-        if let (Some(size), Some(bytes)) = (size, disk.file_mut(id.0)) {
+        if let (Some(size), Some(bytes)) = (changes.size, disk.file_mut(id.0)) {
             bytes.resize(index(size));
         }
         match attributes(&disk, id.0) {
@@ -162,7 +152,17 @@ impl Filesystem for FuseDisk {
         }
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, _: u32, _: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        _: Mode,
+        _: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         match self.create_inode(parent, name, Content::Dir(DirEntries::default())) {
             Some(attr) => reply.entry(&TTL, &attr, GENERATION),
             None => reply.error(Errno::ENOENT),
@@ -174,9 +174,12 @@ impl Filesystem for FuseDisk {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        _: u32,
-        _: u32,
-        _: i32,
+        _: Mode,
+        _: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         match self.create_inode(parent, name, Content::File(FileData::default())) {
@@ -210,6 +213,7 @@ impl Filesystem for FuseDisk {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         // Like NFS, this file system cannot swap two files.
@@ -229,7 +233,7 @@ impl Filesystem for FuseDisk {
         }
     }
 
-    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         reply.opened(HANDLE, FopenFlags::empty());
     }
 
@@ -292,11 +296,11 @@ impl Filesystem for FuseDisk {
         _: FileHandle,
         _: u64,
         _: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         // A loop device uses the other modes to write zeros, and can do without them.
-        if mode & !FALLOC_FL_KEEP_SIZE != 0 {
+        if !FallocateFlags::FALLOC_FL_KEEP_SIZE.contains(mode) {
             return reply.error(Errno::EOPNOTSUPP);
         }
         // Nothing needs to be reserved in memory.

@@ -40,8 +40,13 @@ pub fn parse(line: &str) -> Option<Event> {
 
 fn parse_record(line: &str) -> Option<Event> {
     let envelope: Envelope = serde_json::from_str(line).ok()?;
-    let headers: BTreeMap<String, String> =
-        envelope.headers.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
+    let headers: BTreeMap<String, String> = envelope
+        .headers
+        .as_chunks()
+        .0
+        .iter()
+        .map(|[name, value]| (name.clone(), value.clone()))
+        .collect();
     Some(Event::Record(ConsumedRecord {
         partition: envelope.partition,
         offset: envelope.offset,

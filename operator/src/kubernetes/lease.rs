@@ -189,8 +189,9 @@ pub(super) async fn try_acquire_or_renew(
     Ok(())
 }
 
-fn timestamp(leadership: &Leadership) -> jiff::Timestamp {
-    jiff::Timestamp::from_millisecond(leadership.world.clock.wall_ms()).unwrap_or_default()
+fn timestamp(leadership: &Leadership) -> k8s_openapi::jiff::Timestamp {
+    k8s_openapi::jiff::Timestamp::from_millisecond(leadership.world.clock.wall_ms())
+        .unwrap_or_default()
 }
 
 /// Releases the lease, so that the next leader need not wait for it to expire.

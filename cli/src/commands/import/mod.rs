@@ -110,14 +110,13 @@ fn read(files: &[PathBuf]) -> Result<Vec<Source>, Failure> {
                 max_events: 6_000_000,
             },
         };
-        let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(&text, options)
-            .map_err(|error| {
-                Failure::new(format!(
-                    "{} is not valid YAML: {}",
-                    path.display(),
-                    error.without_snippet()
-                ))
-            })?;
+        let documents = crds::yaml_values(&text, options).map_err(|error| {
+            Failure::new(format!(
+                "{} is not valid YAML: {}",
+                path.display(),
+                error.without_snippet()
+            ))
+        })?;
         for mut document in documents.into_iter().filter(|it| !it.is_null()) {
             match document.get_mut("items").map(Value::take) {
                 Some(Value::Array(items)) => sources.extend(items.into_iter().map(Source::new)),

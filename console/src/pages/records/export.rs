@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use hyper::StatusCode;
 use hyper::header::CONTENT_DISPOSITION;
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::codec::Part;
 use records::csv;
 use records::reader::{Found, Gap, Query, Reader, Reason};
@@ -33,7 +33,7 @@ const TRANSACTION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Spreadsheets need the byte-order mark to read UTF-8.
 const CSV_HEAD: &str = "\u{feff}partition,offset,time,key,value,headers\r\n";
 
-pub(super) fn button(ctx: &Context) -> Markup {
+pub(super) fn button(ctx: &Context) -> Html {
     html! {
         button type="button" data-opens="export" { "Export" }
         dialog id="export" aria-label="Export" {

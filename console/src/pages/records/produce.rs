@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client::partitioner::Partitioner;
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::codec::{Encoder, SchemaChoice};
 use records::writer::{Draft, Options, Writer};
 
@@ -11,7 +11,7 @@ use crate::pages::Outcome;
 use crate::pages::widgets::{hidden, select};
 use crate::problem::{Problem, Result};
 
-pub(super) fn fields(topic: &str, has_schema: bool) -> Markup {
+pub(super) fn fields(topic: &str, has_schema: bool) -> Html {
     html! {
         (hidden(&[("topic", topic)]))
         div.columns {

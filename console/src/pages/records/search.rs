@@ -1,6 +1,6 @@
 //! The list of a topic's records: the newest, those of a search, or those that arrive.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::codec::expected_subject;
 use records::position::find_topic;
 use records::reader::{Found, Gap, Order, Query};
@@ -60,7 +60,7 @@ pub(crate) async fn page(ctx: &Context) -> Result<Page> {
     Ok(Page::new("topics", topic, content).with_actions(actions))
 }
 
-fn form(ctx: &Context, topic: &str) -> Result<Markup> {
+fn form(ctx: &Context, topic: &str) -> Result<Html> {
     let request = &ctx.request;
     let formats = format::NAMES.map(|(name, _)| name);
     Ok(html! {
@@ -97,7 +97,7 @@ fn form(ctx: &Context, topic: &str) -> Result<Markup> {
     })
 }
 
-async fn results(ctx: &Context, topic: &str) -> Result<Markup> {
+async fn results(ctx: &Context, topic: &str) -> Result<Html> {
     let request = &ctx.request;
     let mut query = query(ctx)?;
     if request.optional("order").is_none()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::ConsumedRecord;
 use diagnostics::text::bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use records::codec::Part;
 use records::json;
 use records::reader::{Found, Gap};
@@ -20,7 +20,7 @@ const DETAIL_BYTES: usize = 1 << 20;
 const COLORED_BYTES: usize = 256 << 10;
 
 /// Colors JSON, or its start, and shows its escapes as characters.
-fn colored(text: &str) -> Markup {
+fn colored(text: &str) -> Html {
     let start = text.trim_start();
     let is_json = start.starts_with(['{', '"'])
         || start.strip_prefix('[').is_some_and(|it| it.trim_start().starts_with(['{', '[', '"']));
@@ -38,15 +38,15 @@ fn colored(text: &str) -> Markup {
     }
 }
 
-fn format_badge(format: Format) -> Markup {
+fn format_badge(format: Format) -> Html {
     html! { @if !matches!(format, Format::Auto | Format::Text) { (badge("plain", format.name())) " " } }
 }
 
-pub(in crate::pages) fn preview(data: Option<&[u8]>) -> Markup {
+pub(in crate::pages) fn preview(data: Option<&[u8]>) -> Html {
     preview_as(data, Format::Auto)
 }
 
-fn preview_as(data: Option<&[u8]>, format: Format) -> Markup {
+fn preview_as(data: Option<&[u8]>, format: Format) -> Html {
     let Some(data) = data else { return html! { span.muted { "null" } } };
     let (text, format) = format.apply(data, PREVIEW_BYTES);
     html! {
@@ -65,11 +65,11 @@ pub(super) fn identity(record: &ConsumedRecord) -> [(&'static str, String); 4] {
     ]
 }
 
-pub(in crate::pages) fn link(record: &ConsumedRecord) -> Markup {
+pub(in crate::pages) fn link(record: &ConsumedRecord) -> Html {
     link_with(record, [Format::Auto; 2])
 }
 
-fn link_with(record: &ConsumedRecord, formats: [Format; 2]) -> Markup {
+fn link_with(record: &ConsumedRecord, formats: [Format; 2]) -> Html {
     let identity = identity(record);
     let formats = format::FIELDS
         .into_iter()
@@ -89,7 +89,7 @@ fn decoding(found: &Found, part: Part) -> Option<&Result<String, String>> {
     })
 }
 
-fn schema(found: &Found, part: Part) -> Markup {
+fn schema(found: &Found, part: Part) -> Html {
     html! {
         @match decoding(found, part) {
             Some(Ok(id)) => { (badge("info", &format!("schema {id}"))) " " },
@@ -99,7 +99,7 @@ fn schema(found: &Found, part: Part) -> Markup {
     }
 }
 
-pub(super) fn row(found: &Found, formats: [Format; 2]) -> Markup {
+pub(super) fn row(found: &Found, formats: [Format; 2]) -> Html {
     let record = &found.record;
     html! {
         tr.record {
@@ -116,11 +116,11 @@ pub(super) fn row(found: &Found, formats: [Format; 2]) -> Markup {
 
 fn whole(
     title: &str,
-    badges: &Markup,
+    badges: &Html,
     data: Option<&[u8]>,
     format: Format,
     is_decoded: bool,
-) -> Markup {
+) -> Html {
     let Some(data) = data else {
         return html! { div.status { h2.name { (title) } span.muted { "null" } } };
     };
@@ -136,7 +136,7 @@ fn whole(
     }
 }
 
-pub(super) fn details(found: &Found, formats: [Format; 2]) -> Markup {
+pub(super) fn details(found: &Found, formats: [Format; 2]) -> Html {
     html! {
         @for (part, title) in Part::ALL.into_iter().zip(["Key", "Value"]) {
             (whole(title, &schema(found, part), part.of(&found.record), formats[part as usize], matches!(found.schemas[part as usize], Some(Ok(_)))))
@@ -149,7 +149,7 @@ pub(super) fn details(found: &Found, formats: [Format; 2]) -> Markup {
 }
 
 /// One notice for each reason. The browser adds up those of a search's steps.
-pub(in crate::pages) fn notices(gaps: &[Gap]) -> Markup {
+pub(in crate::pages) fn notices(gaps: &[Gap]) -> Html {
     let mut by_reason = BTreeMap::new();
     for gap in gaps {
         by_reason.entry(gap.reason).or_insert((0, gap)).0 += gap.count;

@@ -83,7 +83,7 @@ pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Producers, SnapshotError> {
         return Err(length_error);
     }
     let mut producers = Producers::default();
-    for entry in entries.chunks_exact(ENTRY_LEN) {
+    for entry in entries.as_chunks::<ENTRY_LEN>().0 {
         let mut reader = FieldReader { entry };
         let id = i64::from_be_bytes(reader.take());
         let mut producer = Producer::new(i16::from_be_bytes(reader.take()), now_ms);

@@ -41,8 +41,7 @@ pub(super) fn restore(
         };
         let (bytes, copy) =
             (read(name::TXN_INDEX)?.unwrap_or_default(), read(name::TXN_INDEX_COPY)?);
-        let stored: Vec<_> =
-            bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::decode).collect();
+        let stored: Vec<_> = AbortedEntry::decode_all(&bytes).collect();
         let is_in_segment = |entry: &AbortedEntry| (base..end).contains(&entry.last_offset);
         let is_index_lost = bytes.is_empty()
             && has_unindexed_abort(params, listing, loaded, &segments[index], all_indexes_deleted)?;

@@ -239,7 +239,7 @@ impl ReadCache {
         if state.file.is_none() {
             budget
                 .0
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| {
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| {
                     remaining.checked_sub(1)
                 })
                 .ok()?;

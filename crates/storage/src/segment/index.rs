@@ -38,6 +38,14 @@ pub(crate) trait Entry: Copy {
     fn encode(&self, out: &mut Vec<u8>);
     /// Decodes an entry from [`Entry::LEN`] bytes.
     fn decode(bytes: &[u8]) -> Self;
+    /// Decodes the complete entries in `bytes`.
+    #[expect(
+        clippy::chunks_exact_to_as_chunks,
+        reason = "an array's length cannot depend on `Self`"
+    )]
+    fn decode_all(bytes: &[u8]) -> impl DoubleEndedIterator<Item = Self> {
+        bytes.chunks_exact(Self::LEN).map(Self::decode)
+    }
     /// Whether the entry is all zeros, like preallocated space.
     fn is_zero(&self) -> bool {
         let mut bytes = Vec::with_capacity(Self::LEN);
@@ -356,7 +364,7 @@ impl<T: Entry> IndexView<T> {
             for first in (low..self.file_entries).step_by(ENTRIES_PER_READ) {
                 let mut bytes = vec![0; ENTRIES_PER_READ.min(self.file_entries - first) * T::LEN];
                 file.read_exact_at(&mut bytes, (first * T::LEN) as u64)?;
-                if bytes.chunks_exact(T::LEN).map(T::decode).any(&mut is_last) {
+                if T::decode_all(&bytes).any(&mut is_last) {
                     return Ok(true);
                 }
             }
@@ -371,7 +379,7 @@ impl<T: Entry> IndexView<T> {
             let file = index_copy::open(disk, path, OpenMode::Read)?;
             let mut bytes = vec![0; self.file_entries * T::LEN];
             file.read_exact_at(&mut bytes, 0)?;
-            entries.extend(bytes.chunks_exact(T::LEN).map(T::decode));
+            entries.extend(T::decode_all(&bytes));
         }
         entries.extend_from_slice(&self.cached);
         Ok(entries)

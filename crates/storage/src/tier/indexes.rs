@@ -102,7 +102,7 @@ fn encode_entries<T: Entry>(entries: &[T]) -> Vec<u8> {
 }
 
 fn decode_entries<T: Entry>(bytes: &[u8]) -> Vec<T> {
-    bytes.chunks_exact(T::LEN).map(T::decode).collect()
+    T::decode_all(bytes).collect()
 }
 
 #[cfg(test)]

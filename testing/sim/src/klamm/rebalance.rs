@@ -124,7 +124,7 @@ fn encode_with_version(message: &impl Message) -> Bytes {
 
 impl Worker {
     async fn run(self) {
-        for member_number in 0u32.. {
+        for member_number in 0..=u32::MAX {
             self.run_member(member_number).await;
             self.world.clock.sleep(draw_millis(&self.world, "absence", 2000)).await;
         }

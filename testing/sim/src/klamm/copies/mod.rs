@@ -114,7 +114,7 @@ pub(super) async fn run(
 /// Writes to the original's topics. Each batch is sent once, so that no record is stored twice.
 async fn produce(world: World, run: Rc<Run>) {
     let (mut cluster, producer) = (client_of(&world, &run.original.hosts), run.ctx.next_producer());
-    for sequence in 0.. {
+    for sequence in 0..=u32::MAX {
         world.clock.sleep(draw_millis(&world, "pace", 600)).await;
         let topics = run.topics.borrow().clone();
         let topic = &topics[draw(&world, "topic", topics.len() as u64) as usize];
