@@ -153,7 +153,11 @@ fn start_mirror_maker(source: &Cluster, target: &Cluster, dir: &Path) -> Result<
     for artifact in ["connect-mirror", "connect-mirror-client"] {
         if !jars.join(format!("{artifact}-{KAFKA_VERSION}.jar")).exists() {
             let (_lock, mut maven) = (cache::lock()?, Command::new("mvn"));
-            maven.args(["-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy"]);
+            maven.args([
+                "-q",
+                "-B",
+                "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy",
+            ]);
             maven.arg(format!("-Dartifact=org.apache.kafka:{artifact}:{KAFKA_VERSION}"));
             cache::run(
                 maven.arg(format!("-DoutputDirectory={}", jars.display())).current_dir(dir),

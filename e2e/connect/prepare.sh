@@ -6,7 +6,7 @@
 #   kafka-3.9   kafka-3.9/libs, those of the oldest supported version
 #   plugins     plugins/NAME, the plugins of examples/pipelines
 #   venv        venv, the Python environment of count.py
-#   images      worker.tar and plugins.tar, for `e2e/kube/testbed load`; needs jq, Debian's JDK and busybox-static
+#   images      worker.tar and plugins.tar, for `e2e/kube/testbed load`; needs jq, a JDK and busybox-static
 #   postgres    postgres.tar, a stand-in for the image of the example's database; also needs Debian's postgresql
 set -euo pipefail
 shopt -s inherit_errexit
@@ -21,7 +21,7 @@ export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 
 # The kubelet looks for a short name under docker.io.
 WORKER_IMAGES=(docker.io/klamm-test/connect:4.3.1 docker.io/apache/kafka:4.3.1)
-MODULES=java.se,jdk.crypto.ec,jdk.httpserver,jdk.management,jdk.naming.dns,jdk.net,jdk.security.auth,jdk.unsupported,jdk.zipfs
+MODULES=java.se,jdk.httpserver,jdk.management,jdk.naming.dns,jdk.net,jdk.security.auth,jdk.unsupported,jdk.zipfs
 
 die() {
   echo "prepare.sh: $1" >&2
@@ -46,7 +46,7 @@ publish() { # name
 }
 
 download_libs() { # part pom
-  mvn -q -B -f "$here/$2" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+  mvn -q -B -f "$here/$2" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies \
     -DincludeScope=runtime -DoutputDirectory="$STATE/$1/libs"
   publish "$1"
 }

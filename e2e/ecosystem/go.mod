@@ -1,6 +1,6 @@
 module ecosystem
 
-go 1.25
+go 1.27.0
 
 require (
 	github.com/grafana/grafana-foundation-sdk/go v0.0.22

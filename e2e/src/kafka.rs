@@ -42,7 +42,7 @@ const POM: &str = r#"<project xmlns="http://maven.apache.org/POM/4.0.0">
     <dependency><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId><version>2.25.4</version></dependency>
   </dependencies>
   <build><plugins><plugin>
-    <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version>
+    <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version>
     <executions><execution><phase>package</phase><goals><goal>copy-dependencies</goal></goals>
       <configuration><outputDirectory>${project.basedir}/lib</outputDirectory><includeScope>runtime</includeScope></configuration>
     </execution></executions>

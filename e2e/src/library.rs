@@ -25,7 +25,7 @@ const JOIN_GROUP_BACKOFF: Duration = Duration::from_secs(5);
 const KAFKAJS_RETRIES: Duration = Duration::from_millis(300 * 31);
 /// The Maven goal that downloads the dependencies listed in a `pom.xml`.
 pub const COPY_JARS: &str =
-    "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+    "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 
 /// A client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -43,7 +43,7 @@ func main() {
 
 	var services sync.WaitGroup
 	var failed atomic.Bool
-	for _, group := range strings.Split(*groups, ",") {
+	for group := range strings.SplitSeq(*groups, ",") {
 		services.Go(func() {
 			partitions, err := handle(ctx, group, run)
 			if err != nil {

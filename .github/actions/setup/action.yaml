@@ -8,11 +8,13 @@ runs:
   using: composite
   steps:
     - uses: actions/setup-java@v4
-      with: { distribution: temurin, java-version: "17" }
+      with: { distribution: temurin, java-version: "25" }
     - uses: actions/setup-go@v5
-      with: { go-version: "1.26", cache: false }
+      with: { go-version: "1.27", cache: false }
     - uses: actions/setup-node@v4
-      with: { node-version: "20" }
+      with: { node-version: "26" }
+    - uses: actions/setup-python@v5
+      with: { python-version-file: .python-version }
     - uses: actions/cache@v4
       with:
         path: |

@@ -52,7 +52,7 @@ build() { # group…
   done
   # Where Go is when it is no package of the system.
   PATH=$PATH:/usr/local/go/bin
-  command -v go >/dev/null || die "go is missing" "unpack Go 1.26 or later into /usr/local/go"
+  command -v go >/dev/null || die "go is missing" "unpack Go 1.27 or later into /usr/local/go"
   mkdir -p "$PROGRAMS"
   # Two builds at once would do everything twice.
   exec {lock}>"$PROGRAMS/.lock"

@@ -9,10 +9,13 @@ use super::queue::Outcome;
 /// Keywords in the reason for a skip, and how to install the missing tool.
 const HINTS: &[(&[&str], &str)] = &[
     (&["git"], "git: apt install git"),
-    (&["java", "javac", "jar", "mvn"], "Java 17 and Maven: apt install default-jdk-headless maven"),
-    (&["go"], "Go 1.26: https://go.dev/dl"),
-    (&["node", "npm"], "Node.js 20: https://nodejs.org"),
-    (&["python3"], "Python 3 with venv: apt install python3-venv"),
+    (
+        &["java", "javac", "jar", "mvn"],
+        "Java 25 and Maven 3.10: https://adoptium.net, https://maven.apache.org",
+    ),
+    (&["go"], "Go 1.27: https://go.dev/dl"),
+    (&["node", "npm"], "Node.js 26: https://nodejs.org"),
+    (&["python3"], "Python 3.15 with venv: https://www.python.org/downloads"),
     (&["kcat"], "kcat 1.7.1: apt install kcat"),
     (&["promtool"], "promtool: apt install promtool, or on Debian 12 prometheus"),
     (&["shellcheck"], "ShellCheck: apt install shellcheck"),

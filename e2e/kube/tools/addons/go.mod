@@ -1,7 +1,7 @@
 // What runs beside Kubernetes, apart from it because it wants later versions of Kubernetes' clients.
 module klamm.test/kube/addons
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/rancher/local-path-provisioner

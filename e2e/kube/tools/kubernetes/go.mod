@@ -2,7 +2,7 @@
 // replaced by the version that belongs to it (the list is in its go.mod).
 module klamm.test/kube/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	go.etcd.io/etcd/server/v3
