@@ -82,11 +82,18 @@ base_root() { # root
 
 # Copies the system libraries that these programs and libraries link.
 copy_libraries() { # root file…
-  local library
-  for library in $(ldd "${@:2}" | grep -oP '\s\K/(usr/)?lib\S+' | sort -u); do
-    cp --dereference --parents "$library" "$1"
-    # The native libraries in the jars of the compression codecs also need libdl, libpthread and librt.
-    [[ $library != */libc.so.6 ]] || cp --parents "${library%/*}"/lib{dl.so.2,pthread.so.0,rt.so.1} "$1"
+  local libraries library system
+  libraries=$(ldd "${@:2}" | grep -oP '\s\K/\S+' | sort -u)
+  system=$(dirname "$(grep '/libc\.so\.6$' <<<"$libraries")")
+  # The native libraries in the jars of the compression codecs also need libdl, libpthread and librt.
+  cp --parents "$system"/lib{dl.so.2,pthread.so.0,rt.so.1} "$1"
+  for library in $libraries; do
+    case $library in
+    "$1"/*) ;;
+    /lib* | /usr/lib*) cp --dereference --parents "$library" "$1" ;;
+    # The image has no ld.so.cache, through which the loader would find other directories.
+    *) cp --dereference "$library" "$1$system" ;;
+    esac
   done
 }
 

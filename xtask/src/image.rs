@@ -200,10 +200,32 @@ fn build_debug(root: &Path, arch: &str) -> Result<PathBuf> {
     Ok(binary)
 }
 
-/// Extracts the paths from `ldd` output such as
+/// A shared library, or the dynamic loader.
+struct Library {
+    on_host: PathBuf,
+    in_image: PathBuf,
+}
+
+/// Extracts the libraries from `ldd` output such as
 /// `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`.
-fn libraries(ldd_output: &str) -> Vec<PathBuf> {
-    ldd_output.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from).collect()
+///
+/// The image has no `ld.so.cache`, so all go into the directory of libc, which the loader searches.
+fn libraries(ldd_output: &str) -> Vec<Library> {
+    let paths = || {
+        ldd_output.lines().filter_map(|line| {
+            let path = line.split_whitespace().find(|word| word.starts_with('/'))?;
+            Some((Path::new(path), line.contains("=>")))
+        })
+    };
+    let libc = paths().map(|(path, _)| path).find(|path| path.ends_with("libc.so.6"));
+    let to_library = |(path, is_searched): (&Path, bool)| {
+        let in_image = match (libc, path.file_name()) {
+            (Some(libc), Some(name)) if is_searched => libc.with_file_name(name),
+            _ => path.to_owned(),
+        };
+        Library { on_host: path.to_owned(), in_image }
+    };
+    paths().map(to_library).collect()
 }
 
 /// Builds the Go example as a static binary.
@@ -225,7 +247,7 @@ fn build_go(root: &Path, arch: &str) -> Result<PathBuf> {
 fn files(
     program: &str,
     binary: &Path,
-    libraries: &[PathBuf],
+    libraries: &[Library],
 ) -> Result<BTreeMap<String, (u32, Vec<u8>)>> {
     let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
     let ca_bundle = fs::read(CA_BUNDLE)
@@ -237,8 +259,8 @@ fn files(
         (program.to_owned(), (0o755, read(binary)?)),
     ]);
     for library in libraries {
-        let path = library.to_str().context("a library's path is not UTF-8")?;
-        files.insert(path.trim_start_matches('/').to_owned(), (0o755, read(library)?));
+        let path = library.in_image.to_str().context("a library's path is not UTF-8")?;
+        files.insert(path.trim_start_matches('/').to_owned(), (0o755, read(&library.on_host)?));
     }
     Ok(files)
 }
@@ -418,10 +440,10 @@ mod tests {
 
     #[test]
     fn libraries_are_parsed_from_ldd_output() {
-        let ldd_output = "\tlinux-vdso.so.1 (0x7ffd)\n\tlibc.so.6 => /lib/x/libc.so.6 (0x7f)\n\t/lib64/ld.so.2 (0x7f)\n";
+        let ldd_output = "\tlinux-vdso.so.1 (0x7ffd)\n\tlibgcc_s.so.1 => /opt/gcc/libgcc_s.so.1 (0x7f)\n\tlibc.so.6 => /lib/x/libc.so.6 (0x7f)\n\t/lib64/ld.so.2 (0x7f)\n";
         let paths: Vec<String> =
-            libraries(ldd_output).iter().map(|it| it.display().to_string()).collect();
-        assert_eq!(paths, ["/lib/x/libc.so.6", "/lib64/ld.so.2"]);
+            libraries(ldd_output).iter().map(|it| it.in_image.display().to_string()).collect();
+        assert_eq!(paths, ["/lib/x/libgcc_s.so.1", "/lib/x/libc.so.6", "/lib64/ld.so.2"]);
     }
 
     #[test]
