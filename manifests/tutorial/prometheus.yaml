@@ -47,7 +47,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: prometheus
-          image: quay.io/prometheus/prometheus:v3.15.0
+          image: quay.io/prometheus/prometheus:v3.16.0
           args: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
           readinessProbe: {httpGet: {path: /-/ready, port: 9090}, periodSeconds: 2}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
