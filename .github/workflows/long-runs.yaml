@@ -71,6 +71,8 @@ jobs:
         run: sudo apt-get update && sudo apt-get install --yes postgresql
       - if: contains(matrix.arguments, '--alerts')
         run: sudo apt-get update && sudo apt-get install --yes strace
+      - if: matrix.name == 'conformance'
+        run: sudo apt-get update && sudo apt-get install --yes libzstd-dev
       - if: matrix.name == 'e2e'
         run: sudo apt-get update && sudo apt-get install --yes haproxy postgresql
       - if: matrix.name == 'seaweedfs'

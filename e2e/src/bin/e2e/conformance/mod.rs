@@ -40,6 +40,8 @@ auto.create.topics.enable=true
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
 log.cleaner.backoff.ms=1000
 ";
 
@@ -203,6 +205,7 @@ fn report(suite: &str, outcomes: &[(String, Outcome)]) -> usize {
     let mut unexpected = 0;
     for (test, _) in with_outcome(Outcome::Failed) {
         let matches = |name: &str| {
+            let name = name.strip_prefix(&format!("{suite}:")).unwrap_or(name);
             name == test || name.strip_suffix('*').is_some_and(|it| test.starts_with(it))
         };
         let mut rows = EXPECTED.lines().filter_map(|line| line.split_once(' '));

@@ -11,7 +11,10 @@ use e2e::kafka::Kafka;
 
 const KAFKA_GO: &str = "github.com/segmentio/kafka-go";
 /// The Kafka version whose features the suites test.
-const KAFKA_VERSION: &str = "4.0.0";
+const KAFKA_VERSION: &str = "4.3.1";
+/// Tests of librdkafka that get longer timeouts. 0119 leaves only four seconds for two runs of kafka-acls, and
+/// 0170 exceeds its timeout on Kafka too.
+const SLOW_TESTS: &[&str] = &["0119", "0170"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Outcome {
@@ -61,7 +64,8 @@ impl Suite {
             }
             // Test 0052 writes timestamps from 1970, which retention could delete before they are read.
             Self::Librdkafka(..) => {
-                "log.retention.ms=-1\nnum.partitions=4\ngroup.initial.rebalance.delay.ms=3000"
+                "log.retention.ms=-1\nnum.partitions=4\ngroup.initial.rebalance.delay.ms=3000\n\
+                 group.share.min.record.lock.duration.ms=1000"
             }
         }
     }
@@ -79,10 +83,13 @@ impl Suite {
                 )?;
                 listed.lines().map(str::to_owned).collect()
             }
-            Self::Librdkafka(build_dir, _) => {
+            Self::Librdkafka(build_dir, protocol) => {
                 let source = fs::read_to_string(build_dir.join("test.c"))?;
-                let numbers =
-                    source.lines().filter_map(|line| line.strip_prefix("_TEST_DECL(")?.get(..4));
+                // Share consumers have one protocol, so their tests run once.
+                let numbers = source
+                    .lines()
+                    .filter(|line| *protocol == "classic" || !line.contains("_share_"))
+                    .filter_map(|line| line.strip_prefix("_TEST_DECL(")?.get(..4));
                 // Tests from 1000 on are manual.
                 let numbers: std::collections::BTreeSet<&str> =
                     numbers.filter(|it| it.starts_with('0')).collect();
@@ -94,7 +101,6 @@ impl Suite {
     /// Writes librdkafka's configuration, and the scripts of Kafka's distribution that it calls.
     pub(crate) fn prepare(&self, kafka: &Kafka, dir: &Path) -> Result<()> {
         fs::write(dir.join("test.conf"), "bootstrap.servers=localhost:9092\n")?;
-        // Test 0119 leaves only four seconds of its timeout for two runs of kafka-acls.
         fs::write(
             dir.join("slow.conf"),
             "bootstrap.servers=localhost:9092\ntest.timeout.multiplier=4\n",
@@ -141,7 +147,7 @@ impl Suite {
                 .env("LD_LIBRARY_PATH", "../src:../src-cpp")
                 .env(
                     "RDKAFKA_TEST_CONF",
-                    dir.join(if test == "0119" { "slow.conf" } else { "test.conf" }),
+                    dir.join(if SLOW_TESTS.contains(&test) { "slow.conf" } else { "test.conf" }),
                 )
                 .env("KAFKA_PATH", dir)
                 .env("BROKERS", "localhost:9092")
