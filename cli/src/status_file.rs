@@ -149,10 +149,9 @@ pub(crate) fn single_running_dir(disk: &dyn Disk) -> Result<PathBuf, Failure> {
 pub(crate) fn is_running(disk: &dyn Disk, dir: &Path) -> bool {
     let broker_dirs = disk.read_dir(&dir.join(BROKERS_DIR)).unwrap_or_default();
     let broker_dirs = broker_dirs.iter().map(|entry| dir.join(BROKERS_DIR).join(&entry.name));
-    std::iter::once(dir.to_owned()).chain(broker_dirs).any(|dir| {
-        disk.exists(&dir.join("meta.properties"))
-            && matches!(disk.lock(&dir.join(".lock")), Err(e) if e.kind() == io::ErrorKind::WouldBlock)
-    })
+    std::iter::once(dir.to_owned())
+        .chain(broker_dirs)
+        .any(|dir| disk.exists(&dir.join("meta.properties")) && disk.is_locked(&dir.join(".lock")))
 }
 
 /// Returns the status, reason and message of the `Ready` condition, or empty strings if it is not

@@ -513,6 +513,9 @@ impl Disk for FailingDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>> {
         self.disk.lock(path)
     }
+    fn is_locked(&self, path: &Path) -> bool {
+        self.disk.is_locked(path)
+    }
     fn boot_id(&self, path: &Path) -> Option<String> {
         self.disk.boot_id(path)
     }

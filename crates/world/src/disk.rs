@@ -85,6 +85,9 @@ pub trait Disk: Send + Sync {
     /// Takes an exclusive lock on the file at `path`, until the guard is dropped or the process
     /// exits. Fails with `ErrorKind::WouldBlock` if the lock is already held.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn LockGuard>>;
+    /// Whether the [lock](Self::lock) on the file at `path` is held. Asking writes nothing, and never
+    /// makes another process fail to take the lock.
+    fn is_locked(&self, path: &Path) -> bool;
     /// Returns an ID for the time within which unsynced writes to the directory `path` stay
     /// readable. It is the same after a process crash. It differs after a power loss, after the
     /// volume was mounted again, and for a copy of the directory.

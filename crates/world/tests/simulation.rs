@@ -76,10 +76,12 @@ fn writes_of_a_killed_process_survive() {
     let guard = world.disk.lock(Path::new("/lock")).unwrap();
     let error = world.disk.lock(Path::new("/lock")).map(|_| ()).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+    assert!(world.disk.is_locked(Path::new("/lock")));
     write(&*world.disk, "/f", b"unsynced");
     simulation.kill(host);
     assert!(world.disk.read(Path::new("/f")).is_err(), "a dead process cannot use the disk");
     let world = simulation.world(host);
+    assert!(!world.disk.is_locked(Path::new("/lock")));
     assert_eq!(world.disk.read(Path::new("/f")).unwrap(), b"unsynced");
     assert_eq!(world.disk.boot_id(Path::new("/")), boot_id);
     let new_guard = world.disk.lock(Path::new("/lock")).unwrap();

@@ -76,6 +76,7 @@ impl Disk for PanickingDisk {
         sync_volume(path) -> io::Result<()>;
         space(path) -> io::Result<Space>;
         lock(path) -> io::Result<Box<dyn LockGuard>>;
+        is_locked(path) -> bool;
         boot_id(path) -> Option<String>;
     }
 }

@@ -120,6 +120,10 @@ impl Disk for JournaledDisk {
         self.0.disk.lock(path)
     }
 
+    fn is_locked(&self, path: &Path) -> bool {
+        self.0.disk.is_locked(path)
+    }
+
     fn boot_id(&self, path: &Path) -> Option<String> {
         self.0.disk.boot_id(path)
     }

@@ -7,8 +7,9 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use super::reclaimer::{DEFERRED_BYTES_MIN, DeferredClose, Reclaimer};
@@ -18,6 +19,9 @@ use super::platform;
 
 /// The maximum number of buffers per `pwritev` call.
 const IOV_MAX: usize = 1024;
+/// How often, and how far apart, a lock is tried while other processes ask whether it is held.
+const LOCK_ATTEMPTS: u32 = 1000;
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The machine's file system.
 pub struct RealDisk {
@@ -172,9 +176,7 @@ impl Disk for RealDisk {
             .truncate(false)
             .open(path)
             .map_err(with_path(path))?;
-        let lock_result =
-            rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive);
-        if let Err(errno) = lock_result {
+        if let Err(errno) = lock_exclusively(&file) {
             let error = io::Error::from(errno);
             if error.kind() != io::ErrorKind::WouldBlock {
                 return Err(with_path(path)(error));
@@ -191,6 +193,13 @@ impl Disk for RealDisk {
         // works without it, for example on a full disk.
         let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
         Ok(Box::new(RealLock { _file: file }))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "this is the real Disk implementation")]
+    fn is_locked(&self, path: &Path) -> bool {
+        fs::File::open(path).is_ok_and(|file| {
+            flock(&file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK)
+        })
     }
 
     fn supports_direct_writes(&self, path: &Path) -> bool {
@@ -223,6 +232,22 @@ impl Disk for RealDisk {
         let created_ns = created.map_or(0, |since_epoch| since_epoch.subsec_nanos());
         Some(metadata.ino() ^ (u64::from(created_ns) << 32))
     }
+}
+
+/// Takes the exclusive lock of `file`, unless it has an owner. The only way to ask whether it has one
+/// is to take a shared lock for a moment, so this waits for shared locks to end.
+fn lock_exclusively(file: &fs::File) -> Result<(), Errno> {
+    for _ in 0..LOCK_ATTEMPTS {
+        match flock(file, FlockOperation::NonBlockingLockExclusive) {
+            Err(Errno::WOULDBLOCK) => {}
+            result => return result,
+        }
+        // This fails if there is an owner.
+        flock(file, FlockOperation::NonBlockingLockShared)?;
+        flock(file, FlockOperation::Unlock)?;
+        std::thread::sleep(LOCK_RETRY_INTERVAL);
+    }
+    Err(Errno::WOULDBLOCK)
 }
 
 /// A held file lock. Closing the file releases it, including when the process dies.
@@ -408,8 +433,29 @@ mod tests {
         let error = disk.lock(&path).map(|_| ()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
         assert!(error.to_string().contains(&std::process::id().to_string()), "{error}");
+        assert!(disk.is_locked(&path));
         drop(guard);
+        assert!(!disk.is_locked(&path));
         disk.lock(&path).unwrap();
+    }
+
+    #[test]
+    fn asking_whether_a_lock_is_held_does_not_take_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk(dir.path());
+        let path = dir.path().join(".lock");
+        assert!(!disk.is_locked(&path) && !disk.exists(&path));
+        // Another process is in the middle of asking.
+        let asking = fs::File::create(&path).unwrap();
+        flock(&asking, FlockOperation::NonBlockingLockShared).unwrap();
+        assert!(!disk.is_locked(&path));
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                std::thread::sleep(Duration::from_millis(50));
+                drop(asking);
+            });
+            disk.lock(&path).unwrap();
+        });
     }
 
     #[test]

@@ -225,6 +225,14 @@ impl Disk for SimulatedDisk {
         Ok(Box::new(SimulatedLock { drive: Arc::clone(&self.drive), inode, run_id }))
     }
 
+    fn is_locked(&self, path: &Path) -> bool {
+        let is_held = self.traced(format_args!("is_locked {}", path.display()), |state| {
+            let inode = state.volume.open(path, false, false)?;
+            Ok(state.locks.contains_key(&inode))
+        });
+        matches!(is_held, Ok(true))
+    }
+
     fn bytes_per_request(&self) -> Option<usize> {
         self.drive.bytes_per_request
     }
