@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Durability;
-use engine::disk::Work;
+use engine::disk::{Load, Work};
 use storage::{FlushError, FlushJob, FlushReceipt};
 use world::tasks::{PeriodicYield, Pool, blocking};
 
@@ -59,15 +59,32 @@ impl Partition {
         self.log.write_policy_mut().set_journal_limit(bytes);
     }
 
-    /// Whether acknowledgements wait for syncs that may be cheaper without the journal.
-    fn is_busy(&self, scheduler: &DiskScheduler) -> bool {
+    /// Whether acknowledgements wait for large syncs.
+    pub(crate) fn is_busy(&self, scheduler: &DiskScheduler) -> bool {
         self.settings.durability == Durability::Fsync
             && self.log.flush_progress().bytes_per_sync() >= scheduler.cost.busy_bytes_min()
     }
 
+    /// Classifies the writes of an `fsync` partition that is about to append `bytes`.
+    fn disk_load(&self, bytes: usize, scheduler: &DiskScheduler, now: Duration) -> Load {
+        self.allowance.load(scheduler.cost, self.log.flush_progress().bytes_per_sync(), bytes, now)
+    }
+
+    /// Counts written `bytes` against the allowance, if the partition is busy.
+    pub(crate) fn charge_allowance(
+        &mut self,
+        bytes: u64,
+        scheduler: &DiskScheduler,
+        now: Duration,
+    ) {
+        if self.is_busy(scheduler) {
+            self.allowance.charge(usize::try_from(bytes).unwrap_or(usize::MAX), now);
+        }
+    }
+
     /// Decides how an append of `bytes` yields to live traffic. A quiet partition's large batch is only charged.
     pub(crate) fn disk_wait(
-        &mut self,
+        &self,
         bytes: usize,
         scheduler: &DiskScheduler,
         now: Duration,
@@ -76,21 +93,14 @@ impl Partition {
             let is_bulk = self.log.flush_progress().bytes_per_sync() >= BULK_REPLICATED_BYTES_MIN;
             return if is_bulk { DiskWait::WhileStalled } else { DiskWait::None };
         }
-        if !self.is_bulk_write(bytes, scheduler) {
-            return DiskWait::None;
+        match self.disk_load(bytes, scheduler, now) {
+            Load::Live => DiskWait::None,
+            Load::Burst => {
+                scheduler.settle(Work::BulkWrite, 0, bytes as u64);
+                DiskWait::None
+            }
+            Load::Bulk => DiskWait::Paced,
         }
-        if self.allowance.try_take(bytes, now) {
-            scheduler.settle(Work::BulkWrite, 0, bytes as u64);
-            return DiskWait::None;
-        }
-        DiskWait::Paced
-    }
-
-    /// Whether an append of `bytes` would be a bulk write: one that waits for a sync, and bypasses the journal.
-    pub(crate) fn is_bulk_write(&self, bytes: usize, scheduler: &DiskScheduler) -> bool {
-        self.settings.durability == Durability::Fsync
-            && self.log.flush_progress().bytes_per_sync().max(bytes)
-                >= scheduler.journal_bytes_max()
     }
 }
 
@@ -112,8 +122,10 @@ pub(crate) async fn sync_journal(logs: &LogManager, partitions: &[PartitionRef])
     };
     let busy_count = points.iter().filter(|(it, _)| is_busy(&it.borrow())).count();
     let _busy = logs.scheduler.count_busy_logs(busy_count);
+    let now = logs.node.world.clock.tick();
     let is_live = |partition: &Partition| {
-        partition.settings.durability == Durability::Fsync && !partition.is_busy(&logs.scheduler)
+        partition.settings.durability == Durability::Fsync
+            && partition.disk_load(0, &logs.scheduler, now) == Load::Live
     };
     let has_live_traffic = points.iter().any(|(it, _)| is_live(&it.borrow()));
     if has_live_traffic {

@@ -115,14 +115,15 @@ impl ReplicaManager {
             }
             FlushSchedule::Later => {}
         }
-        if schedule != FlushSchedule::Now
+        let is_journaled = partition.borrow().log().flush_progress().needs_journal_sync();
+        let is_flushed_later = is_journaled || schedule != FlushSchedule::Now;
+        if is_flushed_later
             && partition.borrow().log().segments().unwritten_bytes() >= EARLY_WRITE_BYTES
             && self.logs.scheduler.has_live_traffic(self.node.world.clock.tick())
         {
             self.flushes.early_writes.add(partition);
         }
-        let is_journaled = partition.borrow().log().flush_progress().needs_journal_sync();
-        if is_journaled || schedule != FlushSchedule::Now {
+        if is_flushed_later {
             self.queue_for_flush(partition);
         }
         if is_journaled {
@@ -145,7 +146,7 @@ impl ReplicaManager {
         let partition = partition.borrow();
         let bytes_per_sync = partition.log().flush_progress().bytes_per_sync();
         // A follower flushes its logs together anyway, before it fetches again.
-        let is_bulk = partition.is_leader() && partition.is_bulk_write(0, &self.logs.scheduler);
+        let is_bulk = partition.is_leader() && partition.is_busy(&self.logs.scheduler);
         is_bulk.then(|| self.logs.scheduler.linger(bytes_per_sync))?
     }
 
@@ -175,8 +176,7 @@ impl ReplicaManager {
         if !scheduler.has_live_traffic(now) {
             return DiskWait::None;
         }
-        self.partition(id)
-            .map_or(DiskWait::None, |it| it.borrow_mut().disk_wait(bytes, scheduler, now))
+        self.partition(id).map_or(DiskWait::None, |it| it.borrow().disk_wait(bytes, scheduler, now))
     }
 
     /// Queues a partition for the periodic flush.
@@ -234,8 +234,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Writes busy `replicated` logs as their records arrive. Their periodic flush would otherwise send the disk a
-    /// second's records at once. Never returns.
+    /// Writes logs as their records arrive, unless those wait for a flush anyway. A later flush would otherwise send the
+    /// disk the records of seconds at once. Never returns.
     pub(crate) async fn run_early_writes(self: Rc<Self>) {
         loop {
             self.flushes.early_writes.any().await;

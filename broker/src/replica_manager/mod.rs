@@ -326,6 +326,7 @@ impl ReplicaManager {
             if partition.settings().is_in_isr() {
                 self.logs.scheduler.record_append(written);
             }
+            partition.charge_allowance(written, &self.logs.scheduler, now.tick);
             partition.record_traffic(written, now);
             if was_leader
                 && partition.settings().replicates_via_bucket

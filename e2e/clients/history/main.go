@@ -45,7 +45,7 @@ const (
 	tooLarge    = 1_200_000
 	refuseEvery = 500 * time.Millisecond
 	// With BURSTS set, a run of records has this much padding, this often. That is too much for a broker's journal.
-	burstBytes   = 150 << 10
+	burstBytes   = 200 << 10
 	burstRecords = 2
 	burstEvery   = 250 * time.Millisecond
 )

@@ -1,28 +1,51 @@
-//! Lets a quiet partition write a large batch without waiting behind bulk loads.
+//! Tells live traffic from bulk loads, and both from a quiet partition that writes a large batch now and then.
 
 use std::time::Duration;
 
-const BYTES_PER_SECOND: f64 = (256 << 10) as f64;
+use super::sync_cost::SyncCost;
+
+const BYTES_PER_SECOND: usize = 256 << 10;
 /// A partition can save its allowance for this long, which is enough for a batch of the default maximum size.
 const SAVING_MAX: Duration = Duration::from_secs(5);
 
-/// The bulk writes of one partition that need not wait.
+/// How the scheduler treats the writes of a partition whose acknowledgements wait for syncs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Load {
+    /// Small writes. Heavy work yields to them.
+    Live,
+    /// Large writes within the allowance. They do not wait, and nothing yields to them.
+    Burst,
+    /// Writes that yield to live traffic. That includes a bulk load's occasional small ones, or it would yield to itself.
+    Bulk,
+}
+
+/// The large writes that a partition may make before it counts as a bulk load.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Allowance {
-    /// When the bytes that were taken are paid for.
+    /// When the bytes that were written are paid for.
     paid_at: Duration,
 }
 
 impl Allowance {
-    /// Takes `bytes` and returns `true`, if that much is left.
-    pub fn try_take(&mut self, bytes: usize, now: Duration) -> bool {
-        let paid_at =
-            self.paid_at.max(now) + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
-        let is_left = paid_at <= now + SAVING_MAX;
-        if is_left {
-            self.paid_at = paid_at;
+    /// Records a write of a busy partition. What exceeds the allowance is not owed later.
+    pub fn charge(&mut self, bytes: usize, now: Duration) {
+        self.paid_at = self.paid_at_with(bytes, now).min(now + SAVING_MAX);
+    }
+
+    /// Classifies a partition that gets `bytes_per_sync`, and is about to append `bytes`. It is a bulk load until it
+    /// has saved a second's allowance again.
+    pub fn load(&self, cost: SyncCost, bytes_per_sync: usize, bytes: usize, now: Duration) -> Load {
+        if self.paid_at_with(bytes.max(BYTES_PER_SECOND), now) > now + SAVING_MAX {
+            Load::Bulk
+        } else if bytes_per_sync.max(bytes) >= cost.busy_bytes_min() {
+            Load::Burst
+        } else {
+            Load::Live
         }
-        is_left
+    }
+
+    fn paid_at_with(&self, bytes: usize, now: Duration) -> Duration {
+        self.paid_at.max(now) + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND as f64)
     }
 }
 
@@ -31,23 +54,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn occasional_large_batch_passes_and_a_bulk_load_does_not() {
-        // The millisecond, the KiB, and whether they pass.
-        let writes = [
-            (0, 1024, true),
-            (1, 1, true),
-            (2, 256, false),
-            (500, 256, true),
-            (501, 256, false),
-            (6000, 1024, true),
+    fn load_depends_on_the_recent_large_writes() {
+        // The KiB of large writes so far, the milliseconds since, the KiB per sync and in the next batch, and the result.
+        let cases = [
+            (0, 0, 1, 1, Load::Live),
+            (0, 0, 32, 16, Load::Live),
+            (0, 0, 48, 16, Load::Burst),
+            (0, 0, 1, 1024, Load::Burst),
+            // A late sync has let a live partition's records pile up.
+            (300, 0, 1, 1, Load::Live),
+            (1024, 1, 1024, 1, Load::Burst),
+            (1024, 1, 1, 1024, Load::Bulk),
+            (1024, 4000, 1, 1024, Load::Burst),
+            // A producer at full speed, of which one request has arrived since the last sync.
+            (100_000, 10, 16, 16, Load::Bulk),
+            (100_000, 900, 16, 0, Load::Bulk),
+            (100_000, 1000, 16, 16, Load::Live),
         ];
-        let mut allowance = Allowance::default();
-        for (millis, kib, passes) in writes {
-            assert_eq!(
-                allowance.try_take(kib << 10, Duration::from_millis(millis)),
-                passes,
-                "at {millis} ms"
-            );
+        for case @ (written_kib, millis, sync_kib, batch_kib, expected) in cases {
+            let mut allowance = Allowance::default();
+            allowance.charge(written_kib << 10, Duration::ZERO);
+            let now = Duration::from_millis(millis);
+            let load = allowance.load(SyncCost::default(), sync_kib << 10, batch_kib << 10, now);
+            assert_eq!(load, expected, "{case:?}");
         }
     }
 }

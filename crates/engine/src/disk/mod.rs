@@ -5,7 +5,7 @@
 //! | Whether a log is synced through the journal or by itself | `sync_cost` |
 //! | The kinds of heavy work, and their order | `work` |
 //! | How fast one kind may go | `lane` |
-//! | Which large batches need not wait | `allowance` |
+//! | Which writes are live traffic, and which wait | `allowance` |
 //! | When to slow down, and which kinds | `scheduler` |
 
 mod allowance;
@@ -14,7 +14,7 @@ mod scheduler;
 mod sync_cost;
 mod work;
 
-pub use self::allowance::Allowance;
+pub use self::allowance::{Allowance, Load};
 pub use self::lane::{WAIT_MAX, WAIT_MIN};
 pub use self::scheduler::Scheduler;
 pub use self::sync_cost::SyncCost;

@@ -8,6 +8,8 @@
 const REQUESTS_PER_LOG: usize = 2;
 /// The requests of one commit of the file system.
 const REQUESTS_PER_COMMIT: usize = 5;
+/// A producer's requests arrive one by one, so a log is synced about this often for those that it has in flight.
+const SYNCS_PER_WINDOW: usize = 2;
 /// The most requests of one sync of the journal.
 const REQUESTS_PER_JOURNAL_SYNC: usize = 3;
 /// Cloud volumes allow about one request for this many bytes.
@@ -39,7 +41,7 @@ impl SyncCost {
     /// longer than the requests.
     pub fn journal_bytes_max(self, busy_logs: usize) -> usize {
         let logs = busy_logs.max(1);
-        self.of_logs(logs) / 2 / logs
+        self.of_logs(SYNCS_PER_WINDOW * logs) / 2 / logs
     }
 
     /// Whether the requests of a sync of the journal cost more than writing its `bytes` twice.
@@ -47,9 +49,9 @@ impl SyncCost {
         2 * bytes < (REQUESTS_PER_JOURNAL_SYNC * self.bytes_per_request) as u64
     }
 
-    /// Returns the size below which a log belongs in the journal, however many others are synced.
+    /// Returns how much a busy log gets between two syncs. Its bytes then cost more than a request.
     pub fn busy_bytes_min(self) -> usize {
-        REQUESTS_PER_LOG * self.bytes_per_request / 2
+        self.bytes_per_request
     }
 }
 
@@ -65,12 +67,14 @@ mod tests {
             (0, 1, true),
             (1, 80, true),
             (1, 256, false),
-            (2, 80, true),
-            (3, 80, false),
-            (12, 80, false),
-            (12, 32, true),
+            (2, 128, true),
+            (3, 128, false),
+            // The Java producer has five batches of 16 KiB in flight for each partition.
+            (12, 80, true),
+            (64, 80, true),
+            (12, 96, false),
             (500, 32, true),
-            (500, 64, false),
+            (500, 96, false),
         ];
         for (logs, kib, uses_journal) in cases {
             assert_eq!(
