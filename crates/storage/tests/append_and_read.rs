@@ -6,7 +6,7 @@ use crate::harness::{LogFixture, NOW_MS, now, partition, records_of, small_confi
 use bytes::BytesMut;
 use engine::log::{AdmitError, LogConfig, SequenceError};
 use engine::{LeaderEpoch, Now};
-use storage::{AppendError, ReadError, TimestampQuery, detach_from_request};
+use storage::{AppendError, FlushJob, ReadError, TimestampQuery, detach_from_request};
 use wire::record::{
     BatchBuilder, Codec, ControlType, EndMarker, HEADER_LEN, NewRecord, TimestampType, batch,
 };
@@ -557,6 +557,21 @@ fn failed_deletion_can_be_retried() {
     assert!(!disk.exists(&partition_dir));
     let entries = disk.read_dir(partition_dir.parent().unwrap()).unwrap();
     assert!(entries.iter().all(|entry| !entry.is_dir), "{entries:?}");
+}
+
+/// A sync of the volume does not report an error that another process has already been told of.
+#[test]
+fn flush_of_the_whole_volume_reports_a_failed_write_to_a_segment() {
+    let simulation = Simulation::new(SimulationOptions::new(1));
+    let host = simulation.add_host("one");
+    let disk = simulation.world(host).disk;
+    let mut fixture = LogFixture::on_disk(disk, "/data".into(), small_config());
+    fixture.append(&LogFixture::batch(&["a"], NOW_MS));
+    let segment = fixture.partition_dir().join("00000000000000000000.log");
+    simulation.disk(host).fail_writeback(&segment);
+    let job = fixture.log.flush_job().unwrap();
+    let error = FlushJob::run_all(&mut [job], &fixture.root).map(drop).unwrap_err();
+    assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
 }
 
 #[test]

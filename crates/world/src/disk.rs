@@ -284,6 +284,11 @@ pub trait File: Any + Send + Sync {
     /// Starts writing a range to the disk, so that the next sync has less to do. This is a hint. It
     /// makes nothing durable, and leaves errors for that sync to report.
     fn start_writeback(&self, _offset: u64, _len: u64) {}
+    /// Fails as [`Self::sync_data`] would if a write to the disk has failed, but writes nothing.
+    /// [`Disk::sync_volume`] misses such an error once another process has been told of it.
+    fn check_writeback(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Advises the kernel to drop a range from the page cache (`POSIX_FADV_DONTNEED`).
     fn drop_cached(&self, offset: u64, len: u64);
     /// Whether the whole range is in the page cache; `false` if that is unknown.

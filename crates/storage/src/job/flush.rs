@@ -194,6 +194,12 @@ impl FlushJob {
             }
             result => make_sync_error_fatal(result).map_err(|error| flush_error(root, error))?,
         }
+        for (path, file) in jobs.iter().flat_map(|job| &job.logs) {
+            if let Some(file) = file {
+                make_sync_error_fatal(file.check_writeback())
+                    .map_err(|error| flush_error(path, error))?;
+            }
+        }
         // The segments are durable, so the files that depend on them can become visible.
         for Replacement { temp_path, path } in &replacements {
             ignore_not_found(disk.rename(temp_path, path))

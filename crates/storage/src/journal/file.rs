@@ -182,6 +182,10 @@ impl File for JournaledFile {
         self.file.start_writeback(offset, len);
     }
 
+    fn check_writeback(&self) -> io::Result<()> {
+        self.journal.check_sync(self.file.check_writeback())
+    }
+
     fn drop_cached(&self, offset: u64, len: u64) {
         self.file.drop_cached(offset, len);
     }

@@ -351,6 +351,10 @@ impl File for RealFile {
         platform::start_writeback(&self.file, offset, len);
     }
 
+    fn check_writeback(&self) -> io::Result<()> {
+        platform::check_writeback(&self.file)
+    }
+
     fn drop_cached(&self, offset: u64, len: u64) {
         platform::drop_cached(&self.file, offset, len);
     }

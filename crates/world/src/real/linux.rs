@@ -176,6 +176,15 @@ pub(super) fn start_writeback(file: &File, offset: u64, len: u64) {
     }
 }
 
+/// Reports a failed write to any part of the file. A wait does that whatever its range, so this waits for one byte.
+pub(super) fn check_writeback(file: &File) -> io::Result<()> {
+    #[expect(unsafe_code, reason = "no dependency wraps this system call")]
+    // SAFETY: the descriptor is open, and the call takes only integers.
+    let result =
+        unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 1, libc::SYNC_FILE_RANGE_WAIT_BEFORE) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
 /// Returns how many bytes the calling thread has read from block devices.
 pub(super) fn device_bytes_read() -> u64 {
     const SECTOR_BYTES: u64 = 512;

@@ -46,6 +46,7 @@ calls! {
     fn reopen_for_writing(file: &File) -> io::Result<File>;
     fn send_file(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, offset: u64, len: usize) -> io::Result<usize>;
     fn start_writeback(file: &File, offset: u64, len: u64);
+    fn check_writeback(file: &File) -> io::Result<()>;
     fn supports_direct_writes(path: &Path) -> bool;
     fn sync_volume(file: &File) -> io::Result<()>;
     fn unmap_executable_pages() -> Option<()>;

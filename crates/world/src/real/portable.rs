@@ -72,6 +72,11 @@ pub(super) fn drop_cached(_file: &File, _offset: u64, _len: u64) {}
 /// The next sync writes everything.
 pub(super) fn start_writeback(_file: &File, _offset: u64, _len: u64) {}
 
+/// Does nothing, because each file is synced by itself.
+pub(super) fn check_writeback(_file: &File) -> io::Result<()> {
+    Ok(())
+}
+
 /// Only Linux counts this for a thread.
 pub(super) fn device_bytes_read() -> u64 {
     0

@@ -32,6 +32,8 @@ struct DriveState {
     modified_ms: BTreeMap<Inode, i64>,
     /// Bytes that were corrupted on the medium. Only an evicted page shows that, so they are not resident.
     evicted: BTreeSet<(Inode, u64)>,
+    /// Files with a failed write to the medium that has not been reported yet.
+    failed_writebacks: BTreeSet<Inode>,
     boot_count: u64,
 }
 
@@ -56,6 +58,7 @@ impl Drive {
                 locks: BTreeMap::new(),
                 modified_ms: BTreeMap::new(),
                 evicted: BTreeSet::new(),
+                failed_writebacks: BTreeSet::new(),
                 boot_count: 1,
             }),
         }
@@ -357,7 +360,13 @@ impl File for SimulatedFile {
         })
     }
 
+    fn check_writeback(&self) -> io::Result<()> {
+        let has_failed = lock(&self.drive.state).failed_writebacks.remove(&self.inode);
+        if has_failed { Err(disk_error("write")) } else { Ok(()) }
+    }
+
     fn sync_data(&self) -> io::Result<()> {
+        self.check_writeback()?;
         self.traced(format_args!("sync"), |state| {
             if consume_fault(&mut state.faults.syncs) {
                 state.volume.fail_sync(self.inode)?;
@@ -425,6 +434,18 @@ impl DiskControl {
     /// Fails the next `count` syncs of files or directories.
     pub fn fail_syncs(&self, count: u32) {
         self.inject(format_args!("fail {count} syncs"), |state| state.faults.syncs = count);
+    }
+
+    /// Fails the background write of a file's unsynced data. Only the file reports that, not a sync of the volume.
+    ///
+    /// # Panics
+    /// If the file does not exist.
+    pub fn fail_writeback(&self, path: &Path) {
+        self.inject(format_args!("fail the writeback of {}", path.display()), |state| {
+            let inode = state.volume.open(path, false, false).expect("the file exists");
+            state.volume.fail_sync(inode).expect("it is a file");
+            state.failed_writebacks.insert(inode);
+        });
     }
 
     /// Fails the next `count` file syncs with a disk-full error. This happens on volumes that
