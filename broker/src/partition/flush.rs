@@ -95,7 +95,7 @@ impl Partition {
         }
         match self.disk_load(bytes, scheduler, now) {
             Load::Live => DiskWait::None,
-            Load::Burst => {
+            Load::Neutral => {
                 scheduler.settle(Work::BulkWrite, 0, bytes as u64);
                 DiskWait::None
             }

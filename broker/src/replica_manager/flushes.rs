@@ -73,7 +73,7 @@ pub(super) struct Flushes {
     journal: Waiting,
     /// For the next round of segment syncs.
     segments: Waiting,
-    /// For a write ahead of the periodic flush.
+    /// For a write ahead of their flush.
     early_writes: Waiting,
     /// For the flush that frees their space in the journal.
     writeback: RefCell<WritebackQueue<PartitionRef>>,
@@ -222,7 +222,9 @@ impl ReplicaManager {
             if clock.tick() < linger_until {
                 clock.sleep_until(linger_until).await;
             }
-            let due = waiting.take();
+            let mut due = waiting.take();
+            // The previous round may have covered a log that joined during it.
+            due.retain(|partition| partition.borrow().log().needs_flush());
             previous_count = due.len();
             due.iter().for_each(|partition| flush(&self.logs, partition));
             let flushed = async {
@@ -235,7 +237,7 @@ impl ReplicaManager {
     }
 
     /// Writes logs as their records arrive, unless those wait for a flush anyway. A later flush would otherwise send the
-    /// disk the records of seconds at once. Never returns.
+    /// disk a burst. Never returns.
     pub(crate) async fn run_early_writes(self: Rc<Self>) {
         loop {
             self.flushes.early_writes.any().await;

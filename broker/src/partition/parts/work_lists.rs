@@ -11,7 +11,7 @@ pub(crate) enum WorkList {
     Journal,
     /// It waits for other busy logs, to be flushed together with them.
     SegmentSync,
-    /// Its newest bytes will be written ahead of the periodic flush.
+    /// Its newest bytes will be written ahead of its flush.
     EarlyWrite,
     /// It waits for the flush that frees its space in the journal.
     Writeback,

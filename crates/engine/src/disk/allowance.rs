@@ -13,9 +13,10 @@ const SAVING_MAX: Duration = Duration::from_secs(5);
 pub enum Load {
     /// Small writes. Heavy work yields to them.
     Live,
-    /// Large writes within the allowance. They do not wait, and nothing yields to them.
-    Burst,
-    /// Writes that yield to live traffic. That includes a bulk load's occasional small ones, or it would yield to itself.
+    /// Writes that do not wait, and that nothing yields to: large ones within the allowance, and small ones beyond it.
+    /// A bulk load would otherwise yield to its own small writes, or a partition with a backlog stay behind for good.
+    Neutral,
+    /// Large writes beyond the allowance. They yield to live traffic.
     Bulk,
 }
 
@@ -32,15 +33,15 @@ impl Allowance {
         self.paid_at = self.paid_at_with(bytes, now).min(now + SAVING_MAX);
     }
 
-    /// Classifies a partition that gets `bytes_per_sync`, and is about to append `bytes`. It is a bulk load until it
-    /// has saved a second's allowance again.
+    /// Classifies a partition that gets `bytes_per_sync`, and is about to append `bytes`. Its allowance is used up
+    /// while less than a second's is left.
     pub fn load(&self, cost: SyncCost, bytes_per_sync: usize, bytes: usize, now: Duration) -> Load {
-        if self.paid_at_with(bytes.max(BYTES_PER_SECOND), now) > now + SAVING_MAX {
-            Load::Bulk
-        } else if bytes_per_sync.max(bytes) >= cost.busy_bytes_min() {
-            Load::Burst
-        } else {
-            Load::Live
+        let is_large = bytes_per_sync.max(bytes) >= cost.busy_bytes_min();
+        let is_used_up = self.paid_at_with(bytes.max(BYTES_PER_SECOND), now) > now + SAVING_MAX;
+        match (is_large, is_used_up) {
+            (false, false) => Load::Live,
+            (true, false) | (false, true) => Load::Neutral,
+            (true, true) => Load::Bulk,
         }
     }
 
@@ -59,16 +60,17 @@ mod tests {
         let cases = [
             (0, 0, 1, 1, Load::Live),
             (0, 0, 32, 16, Load::Live),
-            (0, 0, 48, 16, Load::Burst),
-            (0, 0, 1, 1024, Load::Burst),
+            (0, 0, 48, 16, Load::Neutral),
+            (0, 0, 1, 1024, Load::Neutral),
             // A late sync has let a live partition's records pile up.
             (300, 0, 1, 1, Load::Live),
-            (1024, 1, 1024, 1, Load::Burst),
+            (1024, 1, 1024, 1, Load::Neutral),
             (1024, 1, 1, 1024, Load::Bulk),
-            (1024, 4000, 1, 1024, Load::Burst),
-            // A producer at full speed, of which one request has arrived since the last sync.
-            (100_000, 10, 16, 16, Load::Bulk),
-            (100_000, 900, 16, 0, Load::Bulk),
+            (1024, 4000, 1, 1024, Load::Neutral),
+            // A producer at full speed, with more or fewer requests in each sync.
+            (100_000, 10, 64, 16, Load::Bulk),
+            (100_000, 10, 16, 16, Load::Neutral),
+            (100_000, 900, 16, 0, Load::Neutral),
             (100_000, 1000, 16, 16, Load::Live),
         ];
         for case @ (written_kib, millis, sync_kib, batch_kib, expected) in cases {

@@ -19,7 +19,7 @@ const DEFERRED_ENTRIES_MAX: usize = 128;
 const CACHED_BYTES_MIN: u64 = 4 << 20;
 
 impl SegmentList {
-    /// Returns the size of the active segment's bytes that only the page cache has, and that nothing is writing yet.
+    /// Returns the size of the active segment's unflushed bytes that nothing is writing yet.
     pub fn unwritten_bytes(&self) -> u64 {
         let active = self.active().filter(|it| it.direct.is_none());
         active.map_or(0, |it| it.size.saturating_sub(it.flushed_size.max(it.writeback_size)))
