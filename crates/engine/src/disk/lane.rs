@@ -71,6 +71,11 @@ impl Lane {
         self.limit.is_some() && (self.has_waited || self.unused_rounds == 0)
     }
 
+    /// Whether there was no work in the last round.
+    pub(super) fn is_idle(&self) -> bool {
+        self.rate <= 0.0 && !self.is_holding_back()
+    }
+
     /// Whether a request would have to wait.
     pub(super) fn is_busy(&self, now: Duration) -> bool {
         self.limit.is_some() && self.meters[Resource::Bytes as usize].free_at >= now + WAIT_MIN

@@ -258,8 +258,10 @@ impl Scheduler {
             } else if late_share <= LATE_SHARE_MAX && is_live {
                 lane.speed_up();
             }
-            // Without small appends, nothing shows how fast deletion may be.
-            if is_housekeeping && (lane.limit().is_none() || !is_live) {
+            // Only small appends beside running work show that it may be faster.
+            let is_unproven =
+                lane.limit().is_none_or(|limit| lane.is_idle() && limit > HOUSEKEEPING_START_RATE);
+            if is_housekeeping && (is_unproven || !is_live) {
                 lane.set_limit(HOUSEKEEPING_START_RATE);
             }
             lane.allow_at_least(rate_min);

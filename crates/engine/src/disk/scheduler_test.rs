@@ -223,6 +223,16 @@ fn bulk_writes_alone_limit_only_deletion() {
 }
 
 #[test]
+fn deletion_after_a_burst_of_writes_starts_slowly() {
+    let mut scheduler = Scheduler::default();
+    scheduler.record_appends(200 << 20);
+    scheduler.record_journal_sync(SYNC_TIME, ROUND);
+    assert_eq!(scheduler.limit(Work::Deletion, ROUND), Some(1250 << 20));
+    scheduler.record_journal_sync(SYNC_TIME, 2 * ROUND);
+    assert_eq!(scheduler.limit(Work::Deletion, 2 * ROUND), Some(128 << 20));
+}
+
+#[test]
 fn limits_end_with_the_live_traffic() {
     let mut scheduler = Scheduler::default();
     scheduler.record_journal_sync(SYNC_TIME, ROUND);
