@@ -14,7 +14,7 @@ use serde_json::json;
 
 use self::ledger::{DEAD_LETTERS, EVENTS, INVOICES, JOBS, Ledger, ORDERS};
 use self::shop::{PRODUCERS, Shop};
-use self::site::{Sites, resource};
+use self::site::{Sites, Surroundings, resource};
 use super::frozen_volume::FrozenVolume;
 use super::rolls::wait_until_rolled;
 use super::runbooks::KubectlSession;
@@ -67,11 +67,13 @@ struct Production<'a> {
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let prometheus = Prometheus::start_with_discovery(ctx.env(), Rules::AsShipped)?;
+    ctx.expect_claim_deletions(&[&format!("data-{PRIMARY}-{RESTORED_BROKER}")]);
+    let surroundings = Surroundings::start(ctx)?;
     let production = Production {
         ctx,
         admin: KubectlSession::new(ctx)?,
         shop: Shop::new(ctx)?,
-        sites: Sites::open(ctx)?,
+        sites: Sites::new(ctx, surroundings),
         alerts: Alerts::new(&prometheus),
         started_at: Instant::now(),
     };

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -23,12 +24,17 @@ const DISK_REQUESTS_PER_SECOND: u32 = 3000;
 const DISK_BYTES_PER_SECOND: u32 = 125 << 20;
 const BROKERS: u16 = 3;
 
-pub(super) struct Sites<'a> {
-    ctx: &'a TestContext<'a>,
+/// The bucket, and the network between the Clusters.
+pub(super) struct Surroundings {
     store: Store,
     /// A second address of the first node, at which connections to the node ports are delayed.
     gateway: Ipv4Addr,
     _forwarder: Process<()>,
+}
+
+pub(super) struct Sites<'a> {
+    ctx: &'a TestContext<'a>,
+    surroundings: Arc<Surroundings>,
     /// The number of sets of volumes so far.
     generation: u32,
 }
@@ -45,8 +51,9 @@ pub(super) fn resource(kind: &str, name: &str, cluster: &str, mut spec: Value) -
     format!("---\n{object}\n")
 }
 
-impl<'a> Sites<'a> {
-    pub(super) fn open(ctx: &'a TestContext<'a>) -> Result<Self> {
+impl Surroundings {
+    /// Starts them for as long as the test context lives, because its invariants need a working Mirror.
+    pub(super) fn start(ctx: &mut TestContext<'_>) -> Result<Arc<Self>> {
         let env = ctx.env();
         let store = Store::open(env)?;
         Store::set_credentials(ctx, OWNER)?;
@@ -72,7 +79,15 @@ impl<'a> Sites<'a> {
         }
         let mut forwarder = Process::start("forwarder", &mut command, |_| None)?;
         forwarder.write(&DISTANCE_MS.to_string())?;
-        Ok(Self { ctx, store, gateway, _forwarder: forwarder, generation: 0 })
+        let surroundings = Arc::new(Self { store, gateway, _forwarder: forwarder });
+        ctx.keep_alive(Arc::clone(&surroundings));
+        Ok(surroundings)
+    }
+}
+
+impl<'a> Sites<'a> {
+    pub(super) fn new(ctx: &'a TestContext<'a>, surroundings: Arc<Surroundings>) -> Self {
+        Self { ctx, surroundings, generation: 0 }
     }
 
     /// Creates a Cluster on new volumes, with these further fields, and its Users.
@@ -85,6 +100,7 @@ impl<'a> Sites<'a> {
                 &format!("production-{}-{}-n{node}", std::process::id(), self.generation),
             )?;
         }
+        let Surroundings { store, gateway, .. } = &*self.surroundings;
         let scram = json!({ "type": "SCRAM" });
         spec["replicas"] = json!(BROKERS);
         spec["storage"] = json!({ "size": "1Gi", "storageClassName": "sized" });
@@ -95,12 +111,12 @@ impl<'a> Sites<'a> {
             { "name": "client", "port": 9092, "tls": true, "authentication": scram },
             {
                 "name": "remote", "port": 9094, "tls": true, "authentication": scram,
-                "type": "NodePort", "nodePort": node_port(cluster), "advertisedHost": self.gateway,
+                "type": "NodePort", "nodePort": node_port(cluster), "advertisedHost": gateway,
             },
         ]);
         spec["tieredStorage"] = json!({
             "enabledByDefault": true, "bucket": format!("s3://{BUCKET}/{cluster}"),
-            "endpoint": self.store.proxy.endpoint(), "credentials": { "secretName": "store" },
+            "endpoint": store.proxy.endpoint(), "credentials": { "secretName": "store" },
         });
         let shop = json!({
             "authentication": scram, "listener": "client",
