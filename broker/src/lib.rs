@@ -19,6 +19,7 @@ mod health;
 mod ids;
 mod lifecycle;
 mod log_config;
+mod log_limiter;
 mod log_manager;
 mod log_reader;
 mod memory;

@@ -17,11 +17,10 @@ use tracing::Level;
 use wire::{ApiKey, ErrorCode, Str, TraceContext};
 use world::Rng;
 
+use crate::log_limiter::LogLimiter;
+
 /// The maximum number of spans that are queued for the collector. Further spans are dropped.
 pub(crate) const SPANS_MAX: usize = 2048;
-/// The maximum number of slow request log lines per shard and interval. When a disk hangs, every
-/// request is slow.
-const SLOW_LOG_LIMIT: (u32, Duration) = (10, Duration::from_secs(10));
 /// The length to which client IDs are truncated. They can be up to 32 KiB long.
 const CLIENT_ID_MAX: usize = 255;
 
@@ -76,6 +75,7 @@ pub(crate) struct Tracer {
     trace_id_prefix: u64,
     slow_threshold: Cell<Option<Duration>>,
     sample_every: Cell<u64>,
+    /// When a disk hangs, every request is slow.
     log_limiter: LogLimiter,
 }
 
@@ -171,30 +171,6 @@ fn log(span: &Span, suppressed: Option<u64>) {
     }
 }
 
-/// Enforces [`SLOW_LOG_LIMIT`].
-#[derive(Default)]
-struct LogLimiter {
-    window_end: Cell<Duration>,
-    remaining: Cell<u32>,
-    suppressed: Cell<u64>,
-}
-
-impl LogLimiter {
-    /// If a line may be logged now, returns the number of lines suppressed since the last one.
-    fn try_acquire(&self, now: Duration) -> Option<u64> {
-        if now >= self.window_end.get() {
-            self.remaining.set(SLOW_LOG_LIMIT.0);
-            self.window_end.set(now + SLOW_LOG_LIMIT.1);
-        }
-        let Some(remaining) = self.remaining.get().checked_sub(1) else {
-            self.suppressed.set(self.suppressed.get() + 1);
-            return None;
-        };
-        self.remaining.set(remaining);
-        Some(self.suppressed.take())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -254,19 +230,6 @@ mod tests {
             (0..3).for_each(|_| tracer.end(trace, outcome, Some(&collector), span));
             assert_eq!(spans.len(), expected, "{outcome:?}");
         }
-    }
-
-    #[test]
-    fn slow_request_logs_are_rate_limited_and_suppressed_ones_counted() {
-        let log_limiter = LogLimiter::default();
-        assert_eq!(
-            (0..1000).filter_map(|ms| log_limiter.try_acquire(Duration::from_millis(ms))).count(),
-            10
-        );
-        assert_eq!(
-            [log_limiter.try_acquire(SLOW_LOG_LIMIT.1), log_limiter.try_acquire(SLOW_LOG_LIMIT.1)],
-            [Some(990), Some(0)]
-        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::{Source, Violation};
 
 /// The broker's modules, lowest layer first. Modules of one layer may not import each other.
 const BROKER_LAYERS: &[&[&str]] = &[
-    &["security"],
+    &["log_limiter", "security"],
     &[
         "data_dir",
         "disk_stamps",

@@ -115,12 +115,15 @@ async fn create_topic(ctx: &RequestContext, topic: &str) -> Result<(), (ErrorCod
     match created.into_iter().next() {
         None => Ok(()),
         Some((name, (code, reason))) => {
-            tracing::error!(
-                topic = name,
-                code = code.name(),
-                why = reason,
-                "cannot create an internal topic"
-            );
+            if let Some(suppressed) = ctx.shard().creation_failures.try_acquire(ctx.now().tick) {
+                tracing::error!(
+                    topic = name,
+                    code = code.name(),
+                    why = reason,
+                    left_out = (suppressed > 0).then_some(suppressed),
+                    "cannot create an internal topic"
+                );
+            }
             Err((ErrorCode::CoordinatorNotAvailable, reason))
         }
     }

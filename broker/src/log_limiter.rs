@@ -1,0 +1,47 @@
+//! Limits a log line that each request can cause.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+const LINES_PER_WINDOW: u32 = 10;
+const WINDOW: Duration = Duration::from_secs(10);
+
+/// The limit of one kind of line on one shard.
+#[derive(Default)]
+pub(crate) struct LogLimiter {
+    window_end: Cell<Duration>,
+    remaining: Cell<u32>,
+    suppressed: Cell<u64>,
+}
+
+impl LogLimiter {
+    /// If a line may be logged now, returns the number of lines suppressed since the last one.
+    pub(crate) fn try_acquire(&self, now: Duration) -> Option<u64> {
+        if now >= self.window_end.get() {
+            self.remaining.set(LINES_PER_WINDOW);
+            self.window_end.set(now + WINDOW);
+        }
+        let Some(remaining) = self.remaining.get().checked_sub(1) else {
+            self.suppressed.set(self.suppressed.get() + 1);
+            return None;
+        };
+        self.remaining.set(remaining);
+        Some(self.suppressed.take())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_limited_and_suppressed_ones_counted() {
+        let limiter = LogLimiter::default();
+        let logged = (0..1000).filter_map(|ms| limiter.try_acquire(Duration::from_millis(ms)));
+        assert_eq!(logged.count(), 10);
+        assert_eq!(
+            [limiter.try_acquire(WINDOW), limiter.try_acquire(WINDOW)],
+            [Some(990), Some(0)]
+        );
+    }
+}
