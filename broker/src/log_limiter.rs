@@ -1,10 +1,23 @@
-//! Limits a log line that each request can cause.
+//! Limits the log lines that each request or connection can cause.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 const LINES_PER_WINDOW: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(10);
+
+/// A shard's limits. Each kind of line has its own, so that a flood of one does not hide the others.
+#[derive(Default)]
+pub(crate) struct LogLimiters {
+    /// An internal topic cannot be created. Each group's lookup tries again.
+    pub(crate) internal_topic: LogLimiter,
+    /// A client's topic cannot be created. Each metadata request tries again.
+    pub(crate) auto_create: LogLimiter,
+    /// A connection exceeds a quota.
+    pub(crate) refused_connection: LogLimiter,
+    /// A connection is closed because of what the client sent.
+    pub(crate) closed_connection: LogLimiter,
+}
 
 /// The limit of one kind of line on one shard.
 #[derive(Default)]

@@ -93,11 +93,15 @@ pub(super) async fn accept_on(
             acceptor.connections.try_acquire(peer.ip(), &name, &state.settings.broker)
         {
             acceptor.connections.record_rejection(reason);
-            tracing::warn!(
-                %peer,
-                "connection refused: max.connections, max.connections.per.ip or a quarter of the \
-                 open-file limit reached"
-            );
+            let limiter = &control_shard.log_limiters.refused_connection;
+            if let Some(suppressed) = limiter.try_acquire(acceptor.node.now().tick) {
+                tracing::warn!(
+                    %peer,
+                    left_out = (suppressed > 0).then_some(suppressed),
+                    "connection refused: max.connections, max.connections.per.ip or a quarter of \
+                     the open-file limit reached"
+                );
+            }
             return;
         }
         next_shard = (next_shard + 1) % acceptor.shards.len();
@@ -220,11 +224,13 @@ fn report_close(server: &SocketServer, context: &ConnectionContext, reason: &net
         net::CloseReason::Frame(net::FrameError::Size { .. }) => RejectReason::BadFrame,
     };
     server.connections.record_rejection(rejection);
+    let limiter = &context.shard.log_limiters.closed_connection;
     if matches!(reason, net::CloseReason::Reset(_)) {
         // Clients retry many times a second, which would bury the reason for a slow start.
         tracing::debug!(%peer, reason = %reason, "connection closed");
-    } else {
-        tracing::info!(%peer, reason = %reason, "connection closed");
+    } else if let Some(suppressed) = limiter.try_acquire(server.node.now().tick) {
+        let left_out = (suppressed > 0).then_some(suppressed);
+        tracing::info!(%peer, reason = %reason, left_out, "connection closed");
     }
 }
 

@@ -23,7 +23,7 @@ use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel};
 use crate::coordinator::GroupCoordinator;
 use crate::ids::PartitionId;
-use crate::log_limiter::LogLimiter;
+use crate::log_limiter::LogLimiters;
 use crate::log_manager::LogManager;
 use crate::memory::{MemoryBudget, Share};
 use crate::mirror::{MirrorLeaders, Mirrors};
@@ -134,7 +134,7 @@ impl ShardBuilder {
                 share: SharePartitions::new(share, routers.share),
                 replication: FetcherManager::new(Rc::clone(&replicas), Rc::clone(&remote_log)),
                 tracer: Tracer::new(&*replicas.node.world.rng, broker),
-                creation_failures: LogLimiter::default(),
+                log_limiters: LogLimiters::default(),
                 frame_buffers: Rc::new(RefCell::new(FrameBuffers::new(frame_budget))),
                 sessions: RefCell::new(FetchSessions::new(sessions)),
                 dirty_partitions: RefCell::default(),
@@ -168,8 +168,7 @@ pub(crate) struct Shard {
     /// Carries this shard's client requests to the active controller.
     pub(crate) channel: Rc<ControllerChannel>,
     pub(crate) tracer: Tracer,
-    /// Limits the log lines about internal topics that cannot be created. Each group's lookup tries again.
-    pub(crate) creation_failures: LogLimiter,
+    pub(crate) log_limiters: LogLimiters,
     /// The read buffers that this shard's connections share.
     pub(crate) frame_buffers: Rc<RefCell<FrameBuffers>>,
     /// The incremental fetch sessions of this shard's connections (KIP-227).

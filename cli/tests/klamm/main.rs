@@ -9,6 +9,7 @@ mod disks;
 mod groups;
 mod import;
 mod input;
+mod logs;
 mod metrics;
 mod operations;
 mod outages;

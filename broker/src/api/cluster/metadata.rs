@@ -171,12 +171,20 @@ async fn create_missing(
         return denied.collect();
     }
     ctx.audit_changes(|| missing.iter().map(|name| format!("auto-create {name}")).collect());
-    let failed = auto_create::create(ctx, missing).await.into_iter();
-    let errors = failed.map(|(name, (code, reason))| {
-        tracing::warn!(topic = name, code = code.name(), why = reason, "cannot auto-create topic");
-        (name, creation_error_code(code))
-    });
-    errors.chain(denied).collect()
+    let mut errors: BTreeMap<String, ErrorCode> = denied.collect();
+    for (name, (code, reason)) in auto_create::create(ctx, missing).await {
+        if let Some(suppressed) = ctx.shard().log_limiters.auto_create.try_acquire(ctx.now().tick) {
+            tracing::warn!(
+                topic = name,
+                code = code.name(),
+                why = reason,
+                left_out = (suppressed > 0).then_some(suppressed),
+                "cannot auto-create topic"
+            );
+        }
+        errors.insert(name, creation_error_code(code));
+    }
+    errors
 }
 
 /// Returns the code to report for a failed auto-creation. For codes other than these two,

@@ -115,7 +115,8 @@ async fn create_topic(ctx: &RequestContext, topic: &str) -> Result<(), (ErrorCod
     match created.into_iter().next() {
         None => Ok(()),
         Some((name, (code, reason))) => {
-            if let Some(suppressed) = ctx.shard().creation_failures.try_acquire(ctx.now().tick) {
+            let limiter = &ctx.shard().log_limiters.internal_topic;
+            if let Some(suppressed) = limiter.try_acquire(ctx.now().tick) {
                 tracing::error!(
                     topic = name,
                     code = code.name(),
