@@ -170,9 +170,14 @@ async fn create_missing(
     if missing.is_empty() {
         return denied.collect();
     }
-    ctx.audit_changes(|| missing.iter().map(|name| format!("auto-create {name}")).collect());
+    let is_audited =
+        ctx.audit_changes(|| missing.iter().map(|name| format!("auto-create {name}")).collect());
+    let failed = auto_create::create(ctx, missing).await;
+    if is_audited {
+        ctx.audit_first_error(&mut failed.values().map(|(code, _)| code.number()));
+    }
     let mut errors: BTreeMap<String, ErrorCode> = denied.collect();
-    for (name, (code, reason)) in auto_create::create(ctx, missing).await {
+    for (name, (code, reason)) in failed {
         if let Some(suppressed) = ctx.shard().log_limiters.auto_create.try_acquire(ctx.now().tick) {
             tracing::warn!(
                 topic = name,

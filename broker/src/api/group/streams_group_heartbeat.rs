@@ -36,8 +36,12 @@ async fn create_internal_topics(ctx: &RequestContext, reply: &mut StreamsReply) 
     let failure = match denied {
         Some(denied) => Some(format!("not authorized to create {}", denied.name)),
         None => {
-            ctx.audit_changes(|| topics.iter().map(|it| it.name.to_string()).collect());
+            let is_audited =
+                ctx.audit_changes(|| topics.iter().map(|it| it.name.to_string()).collect());
             let failed = ctx.shard().channel.create_as_specified(topics).await.pop_first();
+            if is_audited {
+                ctx.audit_first_error(&mut failed.iter().map(|(_, (code, _))| code.number()));
+            }
             failed.map(|(name, (_, cause))| format!("cannot create {name}: {cause}"))
         }
     };
