@@ -6,7 +6,8 @@ use std::time::Duration;
 const LINES_PER_WINDOW: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// A shard's limits. Each kind of line has its own, so that a flood of one does not hide the others.
+/// The limits of a shard's requests and connections. Each kind of line has its own, so that a flood of
+/// one does not hide the others.
 #[derive(Default)]
 pub(crate) struct LogLimiters {
     /// An internal topic cannot be created. Each group's lookup tries again.
@@ -15,8 +16,10 @@ pub(crate) struct LogLimiters {
     pub(crate) auto_create: LogLimiter,
     /// A connection exceeds a quota.
     pub(crate) refused_connection: LogLimiter,
-    /// A connection is closed because of what the client sent.
-    pub(crate) closed_connection: LogLimiter,
+    /// A connection is closed because of a frame, as those of other protocols are.
+    pub(crate) bad_frame: LogLimiter,
+    /// A connection is closed because of a request. With `acks=0`, nothing else tells the cause.
+    pub(crate) bad_request: LogLimiter,
 }
 
 /// The limit of one kind of line on one shard.

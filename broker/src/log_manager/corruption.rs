@@ -22,7 +22,7 @@ pub(crate) struct CorruptReads {
 }
 
 impl CorruptReads {
-    /// Records a failed read, and returns whether it should be logged.
+    /// Records a failed read, and returns whether it has found a corrupt batch that should be logged.
     pub(crate) fn record(&self, error: &ReadError) -> bool {
         match error {
             ReadError::Corrupt { path, position, .. } => {
@@ -30,11 +30,10 @@ impl CorruptReads {
                 let mut positions = self.positions.lock().expect("the lock is not poisoned");
                 positions.len() < POSITIONS_MAX && positions.insert((path.clone(), *position))
             }
-            ReadError::Io { .. } => true,
-            // These are client errors, or go away on retry.
-            ReadError::OutOfRange { .. } | ReadError::SegmentChanged(_) | ReadError::WouldBlock => {
-                false
-            }
+            ReadError::Io { .. }
+            | ReadError::OutOfRange { .. }
+            | ReadError::SegmentChanged(_)
+            | ReadError::WouldBlock => false,
         }
     }
 

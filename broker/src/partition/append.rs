@@ -85,10 +85,11 @@ impl Partition {
     }
 
     /// Writes all queued batches, or completes the write job. Returns when they should be flushed.
-    pub(crate) fn write(&mut self, now: Now) -> FlushSchedule {
+    /// On an error, their producers have been told.
+    pub(crate) fn write(&mut self, now: Now) -> Result<FlushSchedule, AppendError> {
         self.work_lists.remove(WorkList::Write);
         if !self.is_attached() {
-            return FlushSchedule::Later;
+            return Ok(FlushSchedule::Later);
         }
         let flush = self.write_queue(now);
         if self.role.is_finishing_write() {
@@ -97,7 +98,7 @@ impl Partition {
         flush
     }
 
-    fn write_queue(&mut self, now: Now) -> FlushSchedule {
+    fn write_queue(&mut self, now: Now) -> Result<FlushSchedule, AppendError> {
         let before = self.log.state().end();
         self.log.write_policy_mut().set_catching_up(!self.settings.is_in_isr());
         match self.log.write(now) {
@@ -111,7 +112,7 @@ impl Partition {
                     fetcher.on_appended();
                     self.commit(self.role.leader_offsets().high_watermark);
                 }
-                match self.settings.durability {
+                Ok(match self.settings.durability {
                     Durability::Replicated => self.schedule_flush(),
                     Durability::Fsync
                         if self.log.flush_progress().flushed_offset() < self.log.state().end() =>
@@ -119,10 +120,9 @@ impl Partition {
                         FlushSchedule::Now
                     }
                     Durability::Fsync => FlushSchedule::Later,
-                }
+                })
             }
             Err(error) => {
-                tracing::error!(partition = %self.name(), %error, "cannot write to the log");
                 // The write may have partly succeeded.
                 let end = self.log.state().end();
                 self.start_epoch_after_write(end);
@@ -135,7 +135,7 @@ impl Partition {
                 if let Some(fetcher) = self.role.fetching() {
                     fetcher.on_failure(now);
                 }
-                FlushSchedule::Later
+                Err(error)
             }
         }
     }

@@ -101,7 +101,7 @@ fn replicate(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
     let records = Some(Bytes::from(batches).into());
     let data = PartitionData { log_start_offset: 0, records, ..Default::default() };
     if partition.append_as_follower(&request, &data, now) == FetchOutcome::Records {
-        partition.write(now);
+        partition.write(now).expect("the log is writable");
     }
     partition.log.state().end()
 }
@@ -164,7 +164,7 @@ fn previous_leaders_high_watermark_is_forgotten() {
     let records = Some(Bytes::from(batch(0)).into());
     let data = PartitionData { high_watermark: 100, records, ..Default::default() };
     assert_eq!(partition.append_as_follower(&request, &data, at(0)), FetchOutcome::Records);
-    partition.write(at(0));
+    partition.write(at(0)).expect("the log is writable");
     assert!(!partition.must_flush_before_fetch(), "the replica is far below the high watermark");
     settings.partition_state.leader = Some(BrokerId(3));
     settings.partition_state.leader_epoch = LeaderEpoch(1);
@@ -188,7 +188,7 @@ fn new_leader_epoch_starts_after_batches_queued_in_the_old_one() {
     let queued = BytesMut::from(&batch(0)[..]);
     assert!(partition.append(queued, Origin::Client, Acks::All, at(0), reply_tx));
     lead_in_epoch(&mut partition, 2);
-    partition.write(at(0));
+    partition.write(at(0)).expect("the log is writable");
     let end_offset = |epoch| partition.log.end_offset_for_epoch(LeaderEpoch(epoch));
     assert_eq!([1, 2].map(end_offset), [1, 2].map(|epoch| Some((LeaderEpoch(epoch), 1))));
 }
@@ -216,7 +216,7 @@ fn records_written_during_a_flush_are_flushed_without_pending_acks() {
     let write = |value| {
         let mut partition = partition.borrow_mut();
         let _reply_rx = produce(&mut partition, value);
-        partition.write(at(0));
+        partition.write(at(0)).expect("the log is writable");
     };
     write("one");
     let mut job = begin_flush(&partition).expect("the record is unflushed");
@@ -271,7 +271,7 @@ fn partial_write_on_a_full_disk_acknowledges_the_written_batches() {
     simulation.disk(host).set_capacity(1000);
     let value = "x".repeat(700);
     let [mut first, mut second] = [(); 2].map(|()| produce(&mut partition, &value));
-    partition.write(at(0));
+    partition.write(at(0)).expect("the log is writable");
     assert!(matches!(first.try_recv(), Ok(Ok(_))));
     let rejected = second.try_recv();
     assert!(matches!(rejected, Ok(Err(AppendRejection::Append(AppendError::DiskFull { .. })))));
@@ -316,7 +316,7 @@ fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
         assert!(!partition.is_leader());
         assert!(partition.next_fetch(at(0), 1).is_none());
         job.run();
-        partition.write(at(0));
+        partition.write(at(0)).expect("the log is writable");
         assert_eq!(partition.log.queued_end(), 1);
         assert_eq!(partition.is_leader(), leaders.ends_with(&[2]));
         assert_eq!(partition.next_fetch(at(0), 1).is_some(), leaders.ends_with(&[1]));

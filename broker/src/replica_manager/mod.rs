@@ -42,11 +42,13 @@ use self::logs::OfflineLog;
 use self::open_files::OpenFiles;
 use crate::controller_client::BrokerLifecycle;
 use crate::ids::PartitionId;
+use crate::log_limiter::LogLimiter;
 use crate::log_manager::LogManager;
 use crate::metrics::ShardCounters;
 use crate::node::Node;
 use crate::partition::{
-    Acks, AppendOutcome, AppendRejection, Partition, PartitionRef, PartitionUnavailable,
+    Acks, AppendOutcome, AppendRejection, FlushSchedule, Partition, PartitionRef,
+    PartitionUnavailable,
 };
 use crate::router::Router;
 
@@ -101,6 +103,9 @@ pub(crate) struct ReplicaManager {
     has_loaded: Cell<bool>,
     /// Whether the logs are being closed, so that no partition is handed out.
     closing: Cell<bool>,
+    /// Limit the log lines about failed writes and reads, which clients retry.
+    write_failures: LogLimiter,
+    read_failures: LogLimiter,
 }
 
 impl ReplicaManager {
@@ -130,6 +135,8 @@ impl ReplicaManager {
             delayed_for_followers: RefCell::default(),
             writes: writes::Writes::default(),
             newly_opened: RefCell::default(),
+            write_failures: LogLimiter::default(),
+            read_failures: LogLimiter::default(),
             has_loaded: Cell::new(false),
             closing: Cell::new(false),
             logs,
@@ -304,6 +311,13 @@ impl ReplicaManager {
         }
     }
 
+    fn log_write_failure(&self, partition: &TopicPartition, error: &AppendError) {
+        if let Some(suppressed) = self.write_failures.try_acquire(self.now().tick) {
+            let left_out = (suppressed > 0).then_some(suppressed);
+            tracing::error!(%partition, %error, left_out, "cannot write to the log");
+        }
+    }
+
     /// Completes a partition's write that ran in the thread pool, or else writes its queued
     /// batches. Then updates the metrics and schedules the flush.
     fn write(self: &Rc<Self>, partition: &PartitionRef) {
@@ -314,7 +328,10 @@ impl ReplicaManager {
             let end = partition.offsets().end;
             let was_leader = partition.is_leader();
             let now = self.now();
-            let schedule = partition.write(now);
+            let schedule = partition.write(now).unwrap_or_else(|error| {
+                self.log_write_failure(partition.name(), &error);
+                FlushSchedule::Later
+            });
             if let Some(reason) = partition.log().failure() {
                 self.logs.disk_failure.report(reason);
             }

@@ -73,7 +73,10 @@ impl ReplicaManager {
             let report = move |replicas: &Rc<Self>| replicas.mark_corrupt(id, from);
             self.router.shard(id.shard(self.router.len())).send(Box::new(report));
         }
-        self.logs.corrupt_reads.record(error)
+        match error {
+            ReadError::Io { .. } => self.read_failures.try_acquire(self.now().tick).is_some(),
+            _ => self.logs.corrupt_reads.record(error),
+        }
     }
 }
 

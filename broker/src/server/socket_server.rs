@@ -224,7 +224,10 @@ fn report_close(server: &SocketServer, context: &ConnectionContext, reason: &net
         net::CloseReason::Frame(net::FrameError::Size { .. }) => RejectReason::BadFrame,
     };
     server.connections.record_rejection(rejection);
-    let limiter = &context.shard.log_limiters.closed_connection;
+    let limiter = match reason {
+        net::CloseReason::Rejected(_) => &context.shard.log_limiters.bad_request,
+        _ => &context.shard.log_limiters.bad_frame,
+    };
     if matches!(reason, net::CloseReason::Reset(_)) {
         // Clients retry many times a second, which would bury the reason for a slow start.
         tracing::debug!(%peer, reason = %reason, "connection closed");

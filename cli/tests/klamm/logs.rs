@@ -1,4 +1,4 @@
-//! Tests that clients which retry cannot flood a broker's log.
+//! Tests that clients which retry a connection or a topic cannot flood a broker's log.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -15,6 +15,7 @@ mod follower_fetch;
 mod formation;
 mod groups;
 mod leader_changes;
+mod logs;
 mod maintenance;
 mod protection;
 mod recovery;

@@ -1,49 +1,19 @@
 //! Tests that administrative changes are written to the audit log.
 
-use std::sync::{Arc, Mutex};
-
 use wire::SchemaRegistryRequest;
 
 use super::references::alter;
 use super::*;
 use crate::cluster::run_with;
-
-/// Collects the audit lines of this thread, on which the whole simulation runs.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl std::io::Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Log {
-    fn capture() -> (Self, tracing::subscriber::DefaultGuard) {
-        let log = Self::default();
-        let writer = log.clone();
-        let subscriber = tracing_subscriber::fmt().with_env_filter("audit=info");
-        let subscriber = subscriber.with_writer(move || writer.clone()).finish();
-        (log, tracing::subscriber::set_default(subscriber))
-    }
-
-    #[track_caller]
-    fn expect(&self, part: &str) {
-        let text = String::from_utf8(std::mem::take(&mut *self.0.lock().unwrap())).unwrap();
-        assert!(text.contains(part), "expected {part:?} in:\n{text}");
-    }
-}
+use crate::logs::Log;
 
 #[test]
 fn a_change_is_logged_with_its_operation_and_names() {
     run_with(591, &SASL, async |cluster| {
         cluster.wait_until_ready().await;
         cluster.create("orders").await;
-        let (admin, (log, _guard)) = (cluster.connect(1).await.unwrap(), Log::capture());
+        let (admin, (log, _guard)) =
+            (cluster.connect(1).await.unwrap(), Log::capture("audit=info"));
         for (operation, expected) in [
             (0, "cleanup.policy=compact"),
             (1, "cleanup.policy removed"),
@@ -82,8 +52,29 @@ fn forwarded_schema_changes_need_an_internal_listener_and_are_logged() {
             ..Default::default()
         };
         assert_eq!(app(cluster, 1).await.send(&request, TIMEOUT).await.unwrap().error_code, 31);
-        let (log, _guard) = Log::capture();
+        let (log, _guard) = Log::capture("audit=info");
         cluster.connect(1).await.unwrap().send(&request, TIMEOUT).await.unwrap();
         log.expect("forwarded POST /subjects/s/versions");
+    });
+}
+
+#[test]
+fn a_failed_automatic_creation_is_logged_with_its_error() {
+    let creation = [("auto.create.topics.enable", "true"), ("default.replication.factor", "4")];
+    run_with(593, &[&SASL[..], &creation].concat(), async |cluster| {
+        cluster.wait_until_ready().await;
+        let (admin, (log, _guard)) =
+            (cluster.connect(1).await.unwrap(), Log::capture("audit=info"));
+        let topic = wire::metadata::request::MetadataRequestTopic {
+            name: Some("orders".into()),
+            ..Default::default()
+        };
+        let request = MetadataRequest {
+            topics: Some(vec![topic]),
+            allow_auto_topic_creation: true,
+            ..Default::default()
+        };
+        admin.send(&request, TIMEOUT).await.unwrap();
+        log.expect("INVALID_REPLICATION_FACTOR");
     });
 }
