@@ -271,7 +271,7 @@ fn partial_write_on_a_full_disk_acknowledges_the_written_batches() {
     simulation.disk(host).set_capacity(1000);
     let value = "x".repeat(700);
     let [mut first, mut second] = [(); 2].map(|()| produce(&mut partition, &value));
-    partition.write(at(0)).expect("the log is writable");
+    assert!(matches!(partition.write(at(0)), Err(AppendError::DiskFull { .. })));
     assert!(matches!(first.try_recv(), Ok(Ok(_))));
     let rejected = second.try_recv();
     assert!(matches!(rejected, Ok(Err(AppendRejection::Append(AppendError::DiskFull { .. })))));
