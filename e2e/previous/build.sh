@@ -12,6 +12,9 @@ if [ -n "${PREVIOUS_IMAGE:-}" ] && [[ $(tar -xOf "$PREVIOUS_IMAGE" index.json) =
   exit
 fi
 export CARGO_TARGET_DIR=$PWD/target
+# A release copies shared libraries to the paths where it finds them, but the image's loader searches only the standard ones.
+LD_LIBRARY_PATH=/usr/lib/$(uname -m)-linux-gnu
+export LD_LIBRARY_PATH
 cd source
 cargo run --quiet --package xtask -- image --profile dev --name "klamm:$2" --output ../klamm.tar
 rm -rf "$CARGO_TARGET_DIR"
