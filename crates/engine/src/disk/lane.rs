@@ -12,7 +12,6 @@ pub const WAIT_MIN: Duration = Duration::from_millis(1);
 const GROWTH_MIN: f64 = 0.005;
 const GROWTH_MAX: f64 = 0.25;
 const ROUNDS_PER_DOUBLING: u32 = 4;
-const ROUNDS_TO_GROWTH_MAX: u32 = 6 * ROUNDS_PER_DOUBLING;
 /// Up to this share of the rate that last caused delays, a limit closes this share of the gap in each round.
 const SAFE_SHARE: f64 = 0.9;
 const RECOVERY_SHARE: f64 = 0.3;
@@ -77,11 +76,6 @@ impl Lane {
         self.rate <= 0.0 && !self.is_holding_back()
     }
 
-    /// Whether the work began in the last round or two, so that its rate may be that of a part of a round.
-    pub(super) fn is_starting(&self) -> bool {
-        self.average_rate < self.rate / 2.0
-    }
-
     /// Whether a request would have to wait.
     pub(super) fn is_busy(&self, now: Duration) -> bool {
         self.limit.is_some() && self.meters[Resource::Bytes as usize].free_at >= now + WAIT_MIN
@@ -140,11 +134,6 @@ impl Lane {
             *limit += growth.max(recovery);
             self.calm_rounds = self.calm_rounds.saturating_add(u32::from(growth >= recovery));
         }
-    }
-
-    /// Lets the limit grow at the highest pace until it is next lowered.
-    pub(super) fn grow_quickly(&mut self) {
-        self.calm_rounds = ROUNDS_TO_GROWTH_MAX;
     }
 
     /// Raises a limit that is below `rate`.

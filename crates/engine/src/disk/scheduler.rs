@@ -255,9 +255,6 @@ impl Scheduler {
             can_slow_down |= lane.rate() > 1.1 * rate_min;
             if late_share > LATE_SHARE_MAX && lane.rate() > rate_min {
                 lane.slow_down(slowdown(late_share, is_first));
-                if is_first && !is_housekeeping && lane.is_starting() {
-                    lane.grow_quickly();
-                }
             } else if late_share <= LATE_SHARE_MAX && is_live {
                 lane.speed_up();
             }

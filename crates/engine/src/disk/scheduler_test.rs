@@ -23,8 +23,6 @@ struct Load {
     is_filling: bool,
     /// A delay of every sync that has another cause.
     other_delay: Duration,
-    heavy_starts_at: Duration,
-    measured: std::ops::Range<Duration>,
 }
 
 struct Outcome {
@@ -41,8 +39,6 @@ impl Load {
             has_live_traffic: true,
             is_filling: false,
             other_delay: Duration::ZERO,
-            heavy_starts_at: Duration::ZERO,
-            measured: SETTLING..SETTLING + MEASURED,
         }
     }
 
@@ -57,15 +53,14 @@ impl Load {
         let mut running_sync: Option<(Duration, Duration)> = None;
         let mut disk_free_at = Duration::ZERO;
         let mut now = Duration::ZERO;
-        while now < self.measured.end {
-            let is_measured = self.measured.contains(&now);
+        while now < SETTLING + MEASURED {
             for (index, window) in windows.iter_mut().enumerate() {
                 for request in window {
                     if matches!(*request, Request::AtDiskUntil(end) if end <= now) {
-                        bytes[index] += if is_measured { REQUEST_BYTES } else { 0 };
+                        bytes[index] += if now >= SETTLING { REQUEST_BYTES } else { 0 };
                         *request = Request::Done;
                     }
-                    if matches!(request, Request::Done) && now >= self.heavy_starts_at {
+                    if matches!(request, Request::Done) {
                         let start = scheduler.reserve(self.heavy[index], REQUEST_BYTES, now);
                         *request = Request::WaitsUntil(start);
                     }
@@ -77,16 +72,15 @@ impl Load {
             }
             if let Some((start, end)) = running_sync.take_if(|(_, end)| *end <= now) {
                 scheduler.record_journal_sync(end - start, now);
-                syncs.extend(is_measured.then_some(end - start));
+                syncs.extend((now >= SETTLING).then_some(end - start));
             }
             if self.has_live_traffic && running_sync.is_none() {
                 running_sync = Some((now, disk_free_at.max(now) + SYNC_TIME + self.other_delay));
             }
             now += STEP;
         }
-        let seconds = self.measured.end.saturating_sub(self.measured.start).as_secs_f64();
         Outcome {
-            rates: bytes.iter().map(|it| *it as f64 / MIB / seconds).collect(),
+            rates: bytes.iter().map(|it| *it as f64 / MIB / MEASURED.as_secs_f64()).collect(),
             sync_p99: time_weighted_p99(syncs),
         }
     }
@@ -119,19 +113,6 @@ fn heavy_work_gets_most_of_any_disk_and_syncs_stay_fast() {
             assert!(rates[0] >= 0.85 * disk_rate, "{case}");
             let unscheduled = Duration::from_secs_f64(WINDOW_BYTES as f64 / MIB / disk_rate);
             assert!(sync_p99 <= unscheduled * 2 / 3, "{case}");
-        }
-    }
-}
-
-#[test]
-fn work_that_starts_late_in_a_round_soon_gets_most_of_the_disk() {
-    for work in [Work::BulkWrite, Work::CatchUp, Work::ColdRead] {
-        for millis in (0..200).step_by(20) {
-            let start = ROUND + Duration::from_millis(millis);
-            let measured = start..start + Duration::from_secs(5);
-            let load = Load { heavy_starts_at: start, measured, ..Load::new(125.0, &[work]) };
-            let Outcome { rates, .. } = load.run();
-            assert!(rates[0] >= 0.7 * 125.0, "{work:?} after {millis} ms: {rates:?}");
         }
     }
 }
