@@ -15,7 +15,6 @@ mod follower_fetch;
 mod formation;
 mod groups;
 mod leader_changes;
-mod logs;
 mod maintenance;
 mod protection;
 mod recovery;

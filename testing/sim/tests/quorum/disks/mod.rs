@@ -4,4 +4,5 @@ mod capacity;
 mod copies;
 mod corruption;
 mod journal;
+pub(crate) mod logs;
 mod unclean;

@@ -5,7 +5,7 @@ use wire::SchemaRegistryRequest;
 use super::references::alter;
 use super::*;
 use crate::cluster::run_with;
-use crate::logs::Log;
+use crate::disks::logs::Log;
 
 #[test]
 fn a_change_is_logged_with_its_operation_and_names() {
