@@ -22,6 +22,8 @@ const PACKAGES: [&str; 2] = [
     "github.com/prometheus/prometheus/cmd/prometheus",
     "github.com/prometheus/prometheus/cmd/promtool",
 ];
+/// Leaves out the clients of cloud providers, which take most of the time to compile.
+const BUILD_TAGS: &str = "remove_all_sd,enable_kubernetes_sd";
 /// The chart's directory of rules and rule tests.
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator/rules");
 const FILES: [&str; 2] = ["brokers.yaml", "operator.yaml"];
@@ -141,6 +143,7 @@ impl Prometheus {
             let mut go = Command::new("go");
             go.env("CGO_ENABLED", "0").env("GOWORK", "off").env("GOFLAGS", "-mod=readonly");
             go.args(["build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", "./"]);
+            go.args(["-tags", BUILD_TAGS]);
             cache::run(go.args(PACKAGES).current_dir(dir)).map(drop)
         })
     }
