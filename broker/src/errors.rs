@@ -70,7 +70,7 @@ impl KafkaCode for ReadError {
             Self::SegmentChanged(_) | Self::WouldBlock => ErrorCode::NotLeaderOrFollower,
             // Clients surface this code to the application, whereas they silently retry a storage
             // error.
-            Self::Corrupt { .. } => ErrorCode::CorruptMessage,
+            Self::Corrupt { .. } | Self::Missing(_) => ErrorCode::CorruptMessage,
             Self::Io { .. } => ErrorCode::KafkaStorageError,
         }
     }

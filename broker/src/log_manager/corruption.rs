@@ -24,17 +24,17 @@ pub(crate) struct CorruptReads {
 impl CorruptReads {
     /// Records a failed read, and returns whether it has found a corrupt batch that should be logged.
     pub(crate) fn record(&self, error: &ReadError) -> bool {
-        match error {
-            ReadError::Corrupt { path, position, .. } => {
-                self.reads.fetch_add(1, Ordering::Relaxed);
-                let mut positions = self.positions.lock().expect("the lock is not poisoned");
-                positions.len() < POSITIONS_MAX && positions.insert((path.clone(), *position))
-            }
+        let (path, position) = match error {
+            ReadError::Corrupt { path, position, .. } => (path, *position),
+            ReadError::Missing(path) => (path, 0),
             ReadError::Io { .. }
             | ReadError::OutOfRange { .. }
             | ReadError::SegmentChanged(_)
-            | ReadError::WouldBlock => false,
-        }
+            | ReadError::WouldBlock => return false,
+        };
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        let mut positions = self.positions.lock().expect("the lock is not poisoned");
+        positions.len() < POSITIONS_MAX && positions.insert((path.clone(), position))
     }
 
     /// Returns the number of reads that found a corrupt batch.

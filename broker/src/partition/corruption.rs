@@ -20,6 +20,12 @@ impl Partition {
         true
     }
 
+    /// Records that a segment lacks a file. The log is not truncated and replicated again: whoever deleted the file may
+    /// have done so on every replica, and none of them could then fetch the intact records after it.
+    pub(crate) fn mark_missing(&mut self, base: Offset) {
+        self.corrupt_segment = self.corrupt_segment.max(Some(base));
+    }
+
     /// Returns the offset from which records have a leader epoch greater than the current one, if
     /// any do.
     ///

@@ -73,6 +73,14 @@ impl ReplicaManager {
             let report = move |replicas: &Rc<Self>| replicas.mark_corrupt(id, from);
             self.router.shard(id.shard(self.router.len())).send(Box::new(report));
         }
+        if let Some(base) = error.missing_segment_base() {
+            let report = move |replicas: &Rc<Self>| {
+                if let Ok(partition) = replicas.partition(id) {
+                    partition.borrow_mut().mark_missing(base);
+                }
+            };
+            self.router.shard(id.shard(self.router.len())).send(Box::new(report));
+        }
         match error {
             ReadError::Io { .. } => self.read_failures.try_acquire(self.now().tick).is_some(),
             _ => self.logs.corrupt_reads.record(error),

@@ -80,6 +80,9 @@ pub enum ReadError {
     /// The segment was deleted or truncated during the read. Retry the read from the log.
     #[error("segment changed while it was read: {0}")]
     SegmentChanged(PathBuf),
+    /// Another program has deleted or shortened a file of the log. Maps to `CORRUPT_MESSAGE`.
+    #[error("{0} was deleted or shortened by another program")]
+    Missing(PathBuf),
     /// Maps to `KAFKA_STORAGE_ERROR`.
     #[error("cannot read {path}: {source}")]
     Io {
@@ -101,9 +104,19 @@ impl ReadError {
     /// Returns the base offset of the corrupt segment, if this is a corruption error.
     pub fn corrupt_segment_base(&self) -> Option<Offset> {
         let Self::Corrupt { path, .. } = self else { return None };
-        let file = path.file_name()?.to_str()?;
-        name::parse(file).map(|(base, _)| base)
+        segment_base(path)
     }
+
+    /// Returns the base offset of the segment that lacks a file, if that is the error.
+    pub fn missing_segment_base(&self) -> Option<Offset> {
+        let Self::Missing(path) = self else { return None };
+        segment_base(path)
+    }
+}
+
+fn segment_base(path: &Path) -> Option<Offset> {
+    let file = path.file_name()?.to_str()?;
+    name::parse(file).map(|(base, _)| base)
 }
 
 /// A flush failed. Unless [`FlushError::is_full`] holds, this is fatal: the log directory goes

@@ -2,11 +2,11 @@
 //!
 //! Compaction and truncation put different files at the paths that a pending read will open. The
 //! read would then apply stale positions to valid data, and could report false corruption or skip
-//! records.
+//! records. A file that is gone although the log has neither replaced nor removed any is damage.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, Weak};
 
 use crate::error::ReadError;
 
@@ -41,6 +41,7 @@ impl SwapCounter {
             sequence: self.0.sequence.load(Ordering::Acquire),
             truncations: *self.truncations(),
             counter: self.clone(),
+            retained: Weak::new(),
         }
     }
 
@@ -54,15 +55,37 @@ impl SwapCounter {
     }
 }
 
+/// Lives until a log removes a segment or is closed. Both precede the removal of the files.
+#[derive(Clone, Default)]
+pub(crate) struct Retained(Arc<()>);
+
 /// The counters at the time a read was planned.
 #[derive(Clone)]
 pub(crate) struct SwapSnapshot {
     sequence: u64,
     truncations: u64,
     counter: SwapCounter,
+    retained: Weak<()>,
 }
 
 impl SwapSnapshot {
+    /// Expects the files of the read to exist while `retained` does.
+    pub(crate) fn with_retained(self, retained: &Retained) -> Self {
+        Self { retained: Arc::downgrade(&retained.0), ..self }
+    }
+
+    /// Returns the error to report for a failed read. A change that the log has not made will not end with a retry.
+    pub(crate) fn classify(&self, error: ReadError) -> ReadError {
+        match error {
+            ReadError::SegmentChanged(path)
+                if self.check(&path).is_ok() && self.retained.upgrade().is_some() =>
+            {
+                ReadError::Missing(path)
+            }
+            error => error,
+        }
+    }
+
     /// Delays truncation until the guard is dropped. Returns `None` if the log was truncated since
     /// the snapshot.
     pub(crate) fn block_truncation(&self) -> Option<RwLockReadGuard<'_, u64>> {

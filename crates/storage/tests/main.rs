@@ -7,6 +7,7 @@ mod direct_writes;
 mod follower_append;
 mod harness;
 mod journal;
+mod missing_files;
 mod model;
 mod recovery;
 mod repair;

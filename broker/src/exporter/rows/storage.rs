@@ -76,7 +76,7 @@ metrics! {
         }
     };
 
-    /// 1 for each log in which a read found a corrupt batch that is still there. At most 1,000 are listed.
+    /// 1 for each log in which a read found a corrupt or missing batch, until it is replaced or expires. At most 1,000 are listed.
     Gauge log_damaged(topic, partition) = |scrape, out| {
         for log in scrape.logs.iter().flat_map(|it| &it.corrupt_logs).take(LISTED_MAX) {
             out.add(&[&log.topic, &log.partition.to_string()], 1u64);
@@ -150,7 +150,7 @@ metrics! {
         }
     };
 
-    /// Reads that found a corrupt batch.
+    /// Reads that found a corrupt or missing batch.
     Counter corrupt_reads_total() = |scrape, out| out.value(scrape.exporter.logs.corrupt_reads.reads());
 
     /// Committed records that replicas on this broker truncated to follow an unclean leader. A lower bound after a crash.

@@ -58,6 +58,29 @@ fn corrupt_batch_is_never_served_and_is_counted() {
     });
 }
 
+#[test]
+fn segment_that_was_emptied_by_hand_is_reported_as_corrupt() {
+    let dir = tempfile::tempdir().expect("a temporary directory is created");
+    let data = dir.path().join("data");
+    let settings = [
+        ("log.dirs", data.to_str().expect("the path is UTF-8")),
+        ("klamm.tail.cache.bytes", "0"),
+        HTTP_LISTENER,
+    ];
+    with_settings(&settings, async |peer| {
+        peer.create("orders", 1).await;
+        peer.produce("orders", 0, &[1000]).await;
+        std::fs::write(data.join("orders-0/00000000000000000000.log"), b"").unwrap();
+        assert_eq!(fetch(peer, 0).await, (2, vec![]));
+        let metrics = scrape(peer.http_port.expect("HTTP is served")).await;
+        assert!(metrics.contains("\nklamm_corrupt_reads_total 1\n"), "{metrics}");
+        assert!(
+            metrics.contains(r#"klamm_log_damaged{topic="orders",partition="0"} 1"#),
+            "{metrics}"
+        );
+    });
+}
+
 /// Corrupts the first record of a segment.
 fn corrupt_first_record(path: &Path) {
     let mut log = OpenOptions::new().write(true).open(path).expect("the segment exists");

@@ -127,7 +127,8 @@ impl FileRead {
                 part.cache.before_read(&**file, &(offset..offset + buffer.len() as u64));
                 file.read_at_nowait(buffer, offset)
             };
-            if let Some(chunks) = self.source(part, &read_at).fetch(*start, &self.request)? {
+            let fetched = self.source(part, &read_at).fetch(*start, &self.request);
+            if let Some(chunks) = fetched.map_err(|error| self.swap_snapshot.classify(error))? {
                 return Ok(chunks);
             }
         }
@@ -143,7 +144,7 @@ impl FileRead {
         if let Some(part) = self.parts.iter().find(|part| part.file.is_none()) {
             self.swap_snapshot.check(&part.path)?;
         }
-        result
+        result.map_err(|error| self.swap_snapshot.classify(error))
     }
 
     fn read(&self) -> Result<Vec<Bytes>, ReadError> {
@@ -246,7 +247,7 @@ impl TimestampSearch {
         if let Some(segment) = self.segments.first() {
             self.swap_snapshot.check(&segment.log_path)?;
         }
-        result
+        result.map_err(|error| self.swap_snapshot.classify(error))
     }
 
     fn find(&mut self) -> Result<Option<TimestampAndOffset>, ReadError> {
@@ -376,6 +377,7 @@ pub struct AbortedSearch {
     pub(crate) indexes: Vec<(PathBuf, IndexView<AbortedEntry>)>,
     pub(crate) from: Offset,
     pub(crate) to: Offset,
+    pub(crate) swap_snapshot: SwapSnapshot,
 }
 
 impl AbortedSearch {
@@ -416,7 +418,7 @@ impl AbortedSearch {
                     position: 0,
                     problem: error.to_string(),
                 },
-                _ => ReadError::io(path, error),
+                _ => self.swap_snapshot.classify(ReadError::io(path, error)),
             };
             if is_done.map_err(read_error)? {
                 break;

@@ -42,7 +42,7 @@ impl PartitionLog {
             request,
             epochs: self.epochs().clone(),
             has_gaps: self.compaction.has_gaps(),
-            swap_snapshot: self.segments.swaps().snapshot(),
+            swap_snapshot: self.segments.swap_snapshot(),
         }))
     }
 
@@ -66,7 +66,7 @@ impl PartitionLog {
             from,
             epochs: self.epochs().clone(),
             has_gaps: self.compaction.has_gaps(),
-            swap_snapshot: self.segments.swaps().snapshot(),
+            swap_snapshot: self.segments.swap_snapshot(),
         }
     }
 }

@@ -121,7 +121,7 @@ impl Uploads<'_> {
             self.segments.all().range(first + 1..).take_while(|it| it.base < offsets.end);
         CopyJob::new(dir.disk().clone(), path, segment, offsets.start, self.epochs.clone())
             .up_to(offsets.end, following.map(Segment::rewrite_source).collect())
-            .with_state_files(files, self.segments.swaps().snapshot())
+            .with_state_files(files, self.segments.swap_snapshot())
     }
 
     /// Returns the total size of the segments that have no part in remote storage.

@@ -317,7 +317,11 @@ impl<T: Entry> IndexView<T> {
         if self.file_entries == 0 {
             return Ok(None);
         }
-        let file = index_copy::open(disk, path, OpenMode::Read)?;
+        let file = match index_copy::open(disk, path, OpenMode::Read) {
+            // The caller then starts at the beginning of the segment.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            result => result?,
+        };
         let (mut low, mut high) = (0, self.file_entries);
         let mut found = None;
         while low < high {

@@ -160,7 +160,7 @@ impl CopyJob {
                 // Do not report a concurrent truncation as corruption.
                 self.swap_snapshot.check(&self.path)?;
             }
-            result?;
+            result.map_err(|error| self.swap_snapshot.classify(error))?;
         }
         if self.buffer.is_empty() {
             return Ok(None);

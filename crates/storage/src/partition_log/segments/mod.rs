@@ -24,7 +24,7 @@ pub(super) use self::append::Run;
 use super::PartitionDir;
 use crate::job::{RemoveJob, WriteJob};
 use crate::segment::{Segment, name};
-use crate::swaps::SwapCounter;
+use crate::swaps::{Retained, SwapCounter, SwapSnapshot};
 
 /// The segments of a log in offset order. The last one is active, and there is none until the first append.
 ///
@@ -37,6 +37,7 @@ pub struct SegmentList {
     segments: VecDeque<Segment>,
     unsynced: DirChanges,
     swaps: SwapCounter,
+    retained: Retained,
     /// The base offset of a segment that the next write job seals.
     roll_requested: Option<Offset>,
 }
@@ -56,7 +57,8 @@ impl SegmentList {
     pub(crate) fn new(dir: PartitionDir, segments: VecDeque<Segment>, is_dir_dirty: bool) -> Self {
         assert!(segments.iter().is_sorted_by_key(|it| it.base), "segments are loaded in order");
         let unsynced = if is_dir_dirty { DirChanges::Created } else { DirChanges::None };
-        Self { dir, segments, unsynced, swaps: SwapCounter::default(), roll_requested: None }
+        let (swaps, retained) = (SwapCounter::default(), Retained::default());
+        Self { dir, segments, unsynced, swaps, retained, roll_requested: None }
     }
 
     pub(crate) fn dir(&self) -> &PartitionDir {
@@ -65,6 +67,11 @@ impl SegmentList {
 
     pub(crate) fn swaps(&self) -> &SwapCounter {
         &self.swaps
+    }
+
+    /// Returns what a read needs to detect that the log has changed its files.
+    pub(crate) fn swap_snapshot(&self) -> SwapSnapshot {
+        self.swaps.snapshot().with_retained(&self.retained)
     }
 
     pub(crate) fn all(&self) -> &VecDeque<Segment> {
@@ -175,6 +182,7 @@ impl SegmentList {
     pub(crate) fn remove_oldest(&mut self, count: usize) -> RemoveJob {
         assert!(count < self.len(), "the active segment preserves the log end offset");
         let removed = self.segments.drain(..count).map(|it| (it.base, it.size)).collect();
+        self.retained = Retained::default();
         // A running flush may still hold their files. It then syncs deleted data, which is
         // harmless.
         self.mark_dir_dirty();

@@ -62,6 +62,7 @@ impl SegmentList {
             indexes,
             from,
             to,
+            swap_snapshot: self.swap_snapshot(),
         })
     }
 
