@@ -96,7 +96,9 @@ pub enum ReadError {
 impl ReadError {
     pub(crate) fn io(path: &Path, source: io::Error) -> Self {
         match source.kind() {
-            io::ErrorKind::NotFound => Self::SegmentChanged(path.to_owned()),
+            io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => {
+                Self::SegmentChanged(path.to_owned())
+            }
             _ => Self::Io { path: path.to_owned(), source },
         }
     }

@@ -57,7 +57,10 @@ fn emptied_segment_is_reported_whether_or_not_it_is_open() {
         }
         let file = fixture.disk.open(&first_file(&fixture, "log"), OpenMode::Write).unwrap();
         file.set_len(0).unwrap();
-        assert_eq!(fixture.read(0, 1000).unwrap_err().missing_segment_base(), Some(0));
+        // The second read starts at an index entry.
+        for from in [0, 20] {
+            assert_eq!(fixture.read(from, 1000).unwrap_err().missing_segment_base(), Some(0));
+        }
     }
 }
 

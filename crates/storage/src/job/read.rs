@@ -127,9 +127,12 @@ impl FileRead {
                 part.cache.before_read(&**file, &(offset..offset + buffer.len() as u64));
                 file.read_at_nowait(buffer, offset)
             };
-            let fetched = self.source(part, &read_at).fetch(*start, &self.request);
-            if let Some(chunks) = fetched.map_err(|error| self.swap_snapshot.classify(error))? {
-                return Ok(chunks);
+            match self.source(part, &read_at).fetch(*start, &self.request) {
+                Ok(Some(chunks)) => return Ok(chunks),
+                Ok(None) => {}
+                // On Linux 5.9 and 5.10, a read that must not wait can return 0 before the end of the file.
+                Err(ReadError::SegmentChanged(_)) => return Err(ReadError::WouldBlock),
+                Err(error) => return Err(error),
             }
         }
         Ok(Vec::new())
