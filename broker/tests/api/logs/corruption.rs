@@ -70,7 +70,8 @@ fn segment_that_was_emptied_by_hand_is_reported_as_corrupt() {
     with_settings(&settings, async |peer| {
         peer.create("orders", 1).await;
         peer.produce("orders", 0, &[1000]).await;
-        std::fs::write(data.join("orders-0/00000000000000000000.log"), b"").unwrap();
+        let path = data.join("orders-0/00000000000000000000.log");
+        OpenOptions::new().write(true).truncate(true).open(path).expect("the segment exists");
         assert_eq!(fetch(peer, 0).await, (2, vec![]));
         let metrics = scrape(peer.http_port.expect("HTTP is served")).await;
         assert!(metrics.contains("\nklamm_corrupt_reads_total 1\n"), "{metrics}");
