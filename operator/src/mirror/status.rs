@@ -6,6 +6,10 @@ use crds::mirror::{MirrorLag, MirrorReason};
 
 use super::Problem;
 
+/// The lag of an idle mirror is the age of its last measurement, which varies below this. Reporting that would rewrite
+/// the status for ever.
+const IDLE_LAG_MS: i64 = 5000;
+
 /// Copies the figures into `status`, and returns the reason and message of `Ready`.
 pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Problem {
     let state = MirrorState::parse(&mirror.state);
@@ -16,9 +20,10 @@ pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Pro
     status.stopped_partitions = Some(mirror.stopped_partitions).filter(|it| *it > 0);
     status.aborted_transactions =
         i32::try_from(mirror.aborted.len()).ok().filter(|_| state == Some(MirrorState::FailedOver));
+    let is_caught_up = mirror.lag_records == 0 && mirror.lag_ms < IDLE_LAG_MS;
     status.lag = (mirror.lag_records >= 0).then(|| MirrorLag {
         records: mirror.lag_records,
-        seconds: mirror.lag_ms.max(0) / 1000,
+        seconds: if is_caught_up { 0 } else { mirror.lag_ms.max(0) / 1000 },
         seconds_remaining: (mirror.remaining_ms >= 0).then_some(mirror.remaining_ms / 1000),
     });
     let has_reason = |problem: &MirrorProblem, is_wanted: fn(ProblemReason) -> bool| {
@@ -75,4 +80,20 @@ pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Pro
         sentences.insert(0, format!("waiting for {}", mirror.unexamined.join(", ")));
     }
     (reason, sentences.join(". ").chars().take(1000).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_of_a_recent_measurement_is_not_reported_as_lag() {
+        for (lag_records, lag_ms, seconds) in
+            [(0, 300, 0), (0, 1400, 0), (0, 5000, 5), (7, 1400, 1), (7, -1, 0)]
+        {
+            let mut status = MirrorStatus::default();
+            update(&mut status, &DescribedMirror { lag_records, lag_ms, ..Default::default() });
+            assert_eq!(status.lag.map(|it| it.seconds), Some(seconds), "{lag_records}, {lag_ms}");
+        }
+    }
 }
