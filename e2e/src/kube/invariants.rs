@@ -40,15 +40,37 @@ pub fn check(ctx: &TestContext<'_>) -> Result<()> {
     })
     .with_context(|| format!("{:?}", unreconciled(ctx).unwrap_or_default()))?;
     if ctx.env().is_testbed() {
-        let write_count = operator_writes(ctx)?.len();
-        sleep(IDLE_PERIOD);
-        let new_writes: Vec<String> = operator_writes(ctx)?.split_off(write_count);
-        ensure!(new_writes.is_empty(), "the idle operator wrote: {new_writes:#?}");
+        check_idle(ctx)?;
         check_volumes_kept(ctx)?;
     }
     let after = ctx.stable_pod_uids()?.unwrap_or_default();
     ensure!(before == after, "a new operator changed pods: {before:?}, {after:?}");
     Ok(())
+}
+
+/// Checks that the operator writes nothing, except the times in `restorableUntil`, which advance every ten minutes.
+fn check_idle(ctx: &TestContext<'_>) -> Result<()> {
+    let restorable_before = restorable_times(ctx)?;
+    let write_count = operator_writes(ctx)?.len();
+    sleep(IDLE_PERIOD);
+    let mut new_writes: Vec<String> = operator_writes(ctx)?.split_off(write_count);
+    for (cluster, _) in restorable_times(ctx)?.difference(&restorable_before) {
+        let expected = format!("patch clusters/{cluster} status");
+        if let Some(index) = new_writes.iter().position(|it| *it == expected) {
+            new_writes.remove(index);
+        }
+    }
+    ensure!(new_writes.is_empty(), "the idle operator wrote: {new_writes:#?}");
+    Ok(())
+}
+
+/// Returns the name and the `restorableUntil` of each Cluster that has one.
+fn restorable_times(ctx: &TestContext<'_>) -> Result<BTreeSet<(String, String)>> {
+    let name_and_time = |object: &Value| {
+        let time = object["status"]["restorableUntil"].as_str()?;
+        Some((object["metadata"]["name"].as_str()?.to_owned(), time.to_owned()))
+    };
+    Ok(resources(ctx)?.iter().filter_map(name_and_time).collect())
 }
 
 /// Checks that the operator owns no field of a resource's spec.
