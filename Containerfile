@@ -1,4 +1,4 @@
-# Klamm's image: `docker build -f Containerfile -t klamm:0.4.0 .` It needs BuildKit or Podman.
+# Klamm's image: `docker build -f Containerfile -t klamm:0.5.0-dev .` It needs BuildKit or Podman.
 # `cargo xtask image` writes the same as an archive, without a daemon.
 FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /klamm

@@ -2,7 +2,7 @@
 # services to klamm:29092.
 services:
   klamm:
-    image: klamm:0.4.0
+    image: klamm:0.5.0-dev
     build: {context: ., dockerfile: Containerfile}
     command: [broker]
     environment:

@@ -2,8 +2,8 @@ apiVersion: v2
 name: klamm-operator
 description: Kubernetes operator for Klamm, a Kafka-compatible event streaming platform. Set crds.enabled=true, or install klamm-crds first.
 type: application
-version: 0.4.0
-appVersion: "0.4.0"
+version: 0.5.0-dev
+appVersion: "0.5.0-dev"
 kubeVersion: ">=1.33.0-0"
 keywords: [kafka, streaming, operator]
 annotations:

@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/name: klamm
     app.kubernetes.io/instance: "klamm-operator"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -18,7 +18,7 @@ metadata:
     app.kubernetes.io/name: klamm
     app.kubernetes.io/instance: "klamm-operator"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
 rules:
   - apiGroups: [klamm.io]
     resources: [clusters, topics, consumergroups, users, schemas, mirrors, connects, connectors] # generated: kinds
@@ -86,7 +86,7 @@ metadata:
     app.kubernetes.io/name: klamm
     app.kubernetes.io/instance: "klamm-operator"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "klamm-operator"}
 subjects:
   - {kind: ServiceAccount, name: "klamm-operator", namespace: "klamm-system"}
@@ -102,7 +102,7 @@ metadata:
     app.kubernetes.io/name: klamm
     app.kubernetes.io/instance: "klamm-operator"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -121,7 +121,7 @@ metadata:
     app.kubernetes.io/name: klamm
     app.kubernetes.io/instance: "klamm-operator"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: klamm-operator-lease}
 subjects:
   - {kind: ServiceAccount, name: "klamm-operator", namespace: "klamm-system"}
@@ -135,7 +135,7 @@ metadata:
     app.kubernetes.io/name: klamm
     app.kubernetes.io/instance: "klamm-operator"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
 spec:
   replicas: 1
   selector:
@@ -149,7 +149,7 @@ spec:
         app.kubernetes.io/component: operator
         app.kubernetes.io/instance: klamm-operator
         app.kubernetes.io/name: klamm
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0-dev
       annotations:
         prometheus.io/port: "9644"
         prometheus.io/scrape: "true"
@@ -164,10 +164,10 @@ spec:
       containers:
         - name: operator
           args: [operator, --log-format, json, --lease, klamm-operator]
-          image: "klamm:0.4.0"
+          image: "klamm:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           env:
-            - {name: KLAMM_BROKER_IMAGE, value: "klamm:0.4.0"}
+            - {name: KLAMM_BROKER_IMAGE, value: "klamm:0.5.0-dev"}
             - {name: KLAMM_LOG, value: "info"}
             - {name: KLAMM_WATCH_NAMESPACES, value: ""}
             - {name: KLAMM_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
