@@ -20,7 +20,7 @@ export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 . "$here/../kube/lib/images.sh"
 
 # The kubelet looks for a short name under docker.io.
-WORKER_IMAGES=(docker.io/klamm-test/connect:4.3.1 docker.io/apache/kafka:4.3.1)
+WORKER_IMAGES=(docker.io/klamm-test/connect:4.4.0 docker.io/apache/kafka:4.4.0)
 MODULES=java.se,jdk.httpserver,jdk.management,jdk.naming.dns,jdk.net,jdk.security.auth,jdk.unsupported,jdk.zipfs
 
 die() {

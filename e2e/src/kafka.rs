@@ -16,8 +16,8 @@ use world::real::RealDisk;
 use crate::cache;
 use crate::process::Process;
 
-/// The newest Kafka version whose broker dependencies all resolve from Maven.
-pub const KAFKA_VERSION: &str = "4.3.1";
+/// The version of Apache Kafka that tests and benchmarks compare with.
+pub const KAFKA_VERSION: &str = "4.4.0";
 
 /// The JVM options and heap size of Kafka's start script.
 pub const JVM_OPTIONS: [&str; 7] = [

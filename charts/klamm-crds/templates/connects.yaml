@@ -177,7 +177,7 @@ spec:
               image:
                 description: |-
                   An image with `java`, `bash` and the jars of Kafka 3.9 or later in `/opt/kafka/libs`. Defaults to
-                  `apache/kafka:4.3.1`, and then stays the same when the operator is upgraded.
+                  `apache/kafka:4.4.0`, and then stays the same when the operator is upgraded.
                 maxLength: 512
                 minLength: 1
                 type: string

@@ -15,7 +15,7 @@ use crate::{ClusterRef, Kind, rules};
 pub mod connector;
 
 /// The workers' image unless the spec names one.
-pub const DEFAULT_IMAGE: &str = "apache/kafka:4.3.1";
+pub const DEFAULT_IMAGE: &str = "apache/kafka:4.4.0";
 /// The label that names the Connect for which an object was generated.
 pub const CONNECT_LABEL: &str = "klamm.io/connect";
 
@@ -55,7 +55,7 @@ pub struct ConnectSpec {
     #[schemars(range(min = 0, max = 100))]
     pub replicas: i32,
     /// An image with `java`, `bash` and the jars of Kafka 3.9 or later in `/opt/kafka/libs`. Defaults to
-    /// `apache/kafka:4.3.1`, and then stays the same when the operator is upgraded.
+    /// `apache/kafka:4.4.0`, and then stays the same when the operator is upgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,

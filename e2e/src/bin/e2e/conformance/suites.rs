@@ -11,7 +11,7 @@ use e2e::kafka::Kafka;
 
 const KAFKA_GO: &str = "github.com/segmentio/kafka-go";
 /// The Kafka version whose features the suites test.
-const KAFKA_VERSION: &str = "4.3.1";
+const KAFKA_VERSION: &str = "4.4.0";
 /// Tests of librdkafka that get longer timeouts. 0119 leaves only four seconds for two runs of kafka-acls, and
 /// 0170 exceeds its timeout on Kafka too.
 const SLOW_TESTS: &[&str] = &["0119", "0170"];

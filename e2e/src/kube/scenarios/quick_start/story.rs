@@ -154,7 +154,7 @@ fn add_team(ctx: &TestContext<'_>, team: &TestContext<'_>) -> Result<()> {
     apply(
         "Connect",
         "etl",
-        json!({ "image": "klamm-test/connect:4.3.1", "groupId": "shop.etl", "consumer": jobs }),
+        json!({ "image": "klamm-test/connect:4.4.0", "groupId": "shop.etl", "consumer": jobs }),
     )?;
     // Without a file, this sink writes to the worker's log.
     let config = json!({ "topics": "shop.jobs", "value.converter": "org.apache.kafka.connect.storage.StringConverter" });

@@ -37,7 +37,7 @@ spec:
       volumeMounts: [{name: plugins, mountPath: /opt/plugins}]
   containers:
     - name: worker
-      image: apache/kafka:4.3.1
+      image: apache/kafka:4.4.0
       workingDir: /mnt
       command: [java, -Xmx512m, "-XX:TieredStopAtLevel=1", -cp, /opt/kafka/libs/*]
       args: [org.apache.kafka.connect.cli.ConnectDistributed, /mnt/settings/worker.properties]
@@ -63,7 +63,7 @@ spec:
   securityContext: {runAsUser: 1000, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
   containers:
     - name: shell
-      image: apache/kafka:4.3.1
+      image: apache/kafka:4.4.0
       command: [busybox, sleep, "3600"]
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       volumeMounts: [{name: output, mountPath: /mnt/output}]
