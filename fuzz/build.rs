@@ -3,7 +3,7 @@
 use std::io::Write;
 
 fn main() -> std::io::Result<()> {
-    let table = include_str!("../broker/src/api/mod.rs");
+    let table = include_str!("../broker/server/src/api/mod.rs");
     let folder = std::env::var("OUT_DIR").map_err(std::io::Error::other)?;
     let mut out = std::fs::File::create(format!("{folder}/decoders.rs"))?;
     writeln!(out, "match key {{")?;

@@ -5,7 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use broker::LogLevels;
 use clap::ValueEnum;
+use tracing::{Event, Subscriber};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt, reload};
 
@@ -41,7 +45,8 @@ pub(crate) fn announce(text: impl std::fmt::Display) {
 pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
     let configured = std::env::var("KLAMM_LOG").ok().filter(|it| !it.is_empty());
     let text = configured.as_deref().unwrap_or(default);
-    let filter = EnvFilter::try_new(with_quiet_dependencies(text)).map_err(|error| {
+    let targets = LogLevels::target_filter(&with_quiet_dependencies(text));
+    let filter = EnvFilter::try_new(targets).map_err(|error| {
         Failure::usage(format!("invalid filter KLAMM_LOG={text:?}: {error}")).hint(
             "use a level such as info or debug, or levels per module such as broker=debug,info",
         )
@@ -59,9 +64,35 @@ pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
     FORMAT.get_or_init(|| format);
     let started = match format {
         LogFormat::Text => subscriber.with(writer.with_target(false)).try_init(),
-        LogFormat::Json => subscriber.with(writer.json().flatten_event(true)).try_init(),
+        LogFormat::Json => {
+            let writer = writer.json().flatten_event(true).with_target(false);
+            subscriber.with(writer.map_event_format(WithLoggerName)).try_init()
+        }
     };
     started.map_err(|error| Failure::new(format!("cannot start logging: {error}")))
+}
+
+/// Adds `target` to a JSON entry, with the name that filters use for the module.
+struct WithLoggerName<F>(F);
+
+impl<S, N, F> FormatEvent<S, N> for WithLoggerName<F>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+    F: FormatEvent<S, N>,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> std::fmt::Result {
+        let mut entry = String::new();
+        self.0.format_event(context, Writer::new(&mut entry), event)?;
+        let fields = entry.trim_end().strip_suffix('}').ok_or(std::fmt::Error)?;
+        let target = LogLevels::logger_name(event.metadata().target());
+        writeln!(writer, "{fields},\"target\":\"{target}\"}}")
+    }
 }
 
 /// Silences the internal logs of the Avro and Raft libraries, unless `filter` names them

@@ -63,8 +63,8 @@ mod tests {
     #[test]
     fn files_are_classified_by_their_paths() {
         for (path, part) in [
-            ("broker/src/node.rs", Some(Part::Product)),
-            ("broker/src/quorum/log_store_test.rs", Some(Part::Tests)),
+            ("broker/cluster/src/node.rs", Some(Part::Product)),
+            ("broker/cluster/src/quorum/log_store_test.rs", Some(Part::Tests)),
             ("operator/src/kubernetes/tests/pods.rs", Some(Part::Tests)),
             ("crates/world/src/simulated/disk.rs", Some(Part::Tests)),
             ("testing/wire-oracle/src/generated/mod.rs", Some(Part::Generated)),

@@ -15,7 +15,7 @@ use e2e::process::wait_until;
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::*;
 
-const API_TABLE: &str = include_str!("../../../broker/src/api/mod.rs");
+const API_TABLE: &str = include_str!("../../../broker/server/src/api/mod.rs");
 const DENIALS: [i16; 4] = [29, 30, 31, 53];
 const PASSWORD: &str = "canary-password";
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! A broker in the model: its process, and the state that survives a process, machine or disk
 //! failure.
 //!
-//! It executes the decisions of [`Replica`], as `broker/src/partition/` does.
+//! It executes the decisions of [`Replica`], as `broker/replicas/src/partition/` does.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -174,7 +174,7 @@ impl Node {
         node
     }
 
-    /// Starts a process that has flushed its existing log (`broker/src/replica_manager/logs.rs`)
+    /// Starts a process that has flushed its existing log (`broker/replicas/src/replica_manager/logs.rs`)
     /// and has registered.
     pub(crate) fn start(&mut self, epoch: i64) {
         self.disk.flush();
@@ -449,7 +449,7 @@ impl Node {
     }
 
     /// Responds to a Fetch if this broker leads in the request's epoch, as
-    /// `broker/src/api/data/fetch.rs` does.
+    /// `broker/server/src/api/data/fetch.rs` does.
     pub(crate) fn handle_fetch(
         &mut self,
         fetch: Fetch,

@@ -10,13 +10,13 @@
 //!
 //! | Action | Models |
 //! | --- | --- |
-//! | `Produce` | `broker/src/replica_manager/mod.rs`: appends on a leader with enough in-sync replicas |
-//! | `Fetch`, `DelayFetch`, `DeliverFetch`, `Flush` | `broker/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/` |
-//! | `ApplyMetadata` | `broker/src/replica_manager/apply_metadata.rs`: applies the latest state after any delay |
-//! | `ProposeIsr`, `HandleProposal`, `TimeOutProposal` | `broker/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
-//! | `Start` | `broker/src/previous_broker_epoch.rs`, registration in `controller_client/broker_lifecycle.rs`, `engine/metadata/brokers/mod.rs` |
+//! | `Produce` | `broker/replicas/src/replica_manager/mod.rs`: appends on a leader with enough in-sync replicas |
+//! | `Fetch`, `DelayFetch`, `DeliverFetch`, `Flush` | `broker/transfer/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/` |
+//! | `ApplyMetadata` | `broker/replicas/src/replica_manager/apply_metadata.rs`: applies the latest state after any delay |
+//! | `ProposeIsr`, `HandleProposal`, `TimeOutProposal` | `broker/transfer/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
+//! | `Start` | `broker/base/src/previous_broker_epoch.rs`, registration in `controller_client/broker_lifecycle.rs`, `engine/metadata/brokers/mod.rs` |
 //! | `Heartbeat`, `Fence`, `Stop` | heartbeats in `controller_client/broker_lifecycle.rs`, `controller/sessions.rs`, `engine/metadata/brokers/heartbeat.rs` |
-//! | `Demote`, `EndDemotion` | `broker/src/controller/health.rs`, `engine/metadata/brokers/demotion.rs` |
+//! | `Demote`, `EndDemotion` | `broker/cluster/src/controller/health.rs`, `engine/metadata/brokers/demotion.rs` |
 //! | `LoseController` | a quorum without a majority: no later action changes the metadata |
 //! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart in `docs/internals/restarts.md` |
 //! | `ElectPreferred` | `engine/metadata/partitions/elections.rs` |

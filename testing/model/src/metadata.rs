@@ -135,7 +135,7 @@ impl Metadata {
         reply
     }
 
-    /// Registers a process with its previous broker epoch (`broker/src/previous_broker_epoch.rs`),
+    /// Registers a process with its previous broker epoch (`broker/base/src/previous_broker_epoch.rs`),
     /// and returns its new epoch.
     pub(crate) fn register(
         &mut self,

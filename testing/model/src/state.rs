@@ -81,7 +81,7 @@ pub enum Action {
     DeliverFetch(usize),
     /// A broker flushes its log.
     Flush(usize),
-    /// A broker applies the newest metadata, as a shard does (`broker/src/replica_manager/apply_metadata.rs`).
+    /// A broker applies the newest metadata, as a shard does (`broker/replicas/src/replica_manager/apply_metadata.rs`).
     ApplyMetadata(usize),
     /// A leader proposes a new ISR.
     ProposeIsr(usize),

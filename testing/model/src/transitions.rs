@@ -155,7 +155,7 @@ impl Replication {
         state.metadata.decide(&self.settings, self.mutant, alter);
     }
 
-    /// Runs a Fetch request and its response without delay (`broker/src/replication/fetcher.rs`,
+    /// Runs a Fetch request and its response without delay (`broker/transfer/src/replication/fetcher.rs`,
     /// `api/data/fetch.rs`).
     fn fetch_and_append(&self, state: &mut State, follower: usize) {
         let now = state.now();
@@ -175,7 +175,7 @@ impl Replication {
         }
     }
 
-    /// Proposes an ISR change, as `broker/src/replication/isr.rs` does.
+    /// Proposes an ISR change, as `broker/transfer/src/replication/isr.rs` does.
     fn propose(&self, state: &mut State, idx: usize) {
         let now = state.now();
         let node = state.node_mut(idx);
@@ -248,7 +248,7 @@ impl Replication {
         }
     }
 
-    /// Sends a heartbeat, as `broker/src/controller_client/broker_lifecycle.rs` and `requests.rs`
+    /// Sends a heartbeat, as `broker/cluster/src/controller_client/broker_lifecycle.rs` and `requests.rs`
     /// do.
     fn send_heartbeat(&self, state: &mut State, idx: usize) {
         let is_caught_up = state.is_caught_up(idx);

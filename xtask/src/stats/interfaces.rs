@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use super::{File, Row, row};
 use crate::product::{Part, classify, without_tests};
 
-/// The code that names the files of a data directory.
+/// The code that names the files of a data directory, by parts of its path.
 const DATA_DIRECTORY_CODE: [&str; 7] = [
     "crates/storage/src/",
-    "broker/src/quorum/",
-    "broker/src/server/",
-    "broker/src/tier/read/disk_cache.rs",
-    "broker/src/disk_stamps/",
-    "broker/src/data_dir.rs",
-    "broker/src/previous_broker_epoch.rs",
+    "/src/quorum/",
+    "/src/server/",
+    "/read/disk_cache.rs",
+    "/src/disk_stamps/",
+    "/src/data_dir.rs",
+    "/src/previous_broker_epoch.rs",
 ];
 
 pub(super) fn rows(files: &[File]) -> Vec<Row> {
@@ -40,7 +40,7 @@ pub(super) fn rows(files: &[File]) -> Vec<Row> {
     let levels = constants(text("crates/engine/src/metadata/features.rs"), "i16");
     let levels = levels.filter(|(name, _)| name.starts_with("LEVEL_"));
     let level: Option<u16> = levels.filter_map(|(_, value)| value.parse().ok()).max();
-    let file_names = product(|path| DATA_DIRECTORY_CODE.iter().any(|it| path.starts_with(it)))
+    let file_names = product(|path| DATA_DIRECTORY_CODE.iter().any(|it| path.contains(it)))
         .flat_map(|code| constants(code, "&str"))
         .filter(|(_, value)| !value.contains([' ', '/']));
     vec![

@@ -17,7 +17,7 @@ pub(crate) struct Args {
     /// The commits to compare.
     #[arg(value_name = "COMMIT", default_value = "HEAD")]
     commits: Vec<String>,
-    /// Count only the code in this folder, such as broker/src/tier, and no interfaces.
+    /// Count only the code in this folder, such as broker/tier/src, and no interfaces.
     #[arg(long, value_name = "DIR")]
     under: Option<String>,
 }

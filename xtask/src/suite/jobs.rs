@@ -14,7 +14,7 @@ use super::{BENCHMARKS, ROOT, SCHEDULED, UNOPTIMIZED};
 const BACKGROUND: &[&str] = &["engine/", "model/", "sim/", "wire/"];
 
 /// Prefixes of the test executables that run again with the system calls that macOS has.
-const PORTABLE: &[&str] = &["storage/", "broker/api"];
+const PORTABLE: &[&str] = &["storage/", "server/api"];
 
 /// The comment in a page whose commands run without Kubernetes.
 const LOCAL_PAGE: &str = "^<!-- test: local";

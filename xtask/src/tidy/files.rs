@@ -28,7 +28,7 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
             ));
         }
         // Clippy cannot allow task-locals in a crate and still reject these.
-        if source.path.starts_with("broker/src/") && source.text.contains("thread_local!") {
+        if source.path.starts_with("broker/") && source.text.contains("thread_local!") {
             let advice = "a shard moves between threads, so use no thread-local (ADR 0007)";
             violations.push(Violation::new(&source.path, advice));
         }

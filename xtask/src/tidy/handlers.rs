@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Source, Violation};
 
-const DISPATCH_FILE: &str = "broker/src/api/mod.rs";
+const DISPATCH_FILE: &str = "broker/server/src/api/mod.rs";
 /// The ways a handler is declared. One that submits its work before it awaits is not an `async fn`.
 const HANDLER_SIGNATURES: [&str; 2] = ["pub(crate) async fn handle(", "pub(crate) fn handle("];
 
@@ -21,14 +21,14 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
             let (api, handler) = line.trim().strip_suffix(',')?.split_once(" => ")?;
             let (module, file) = handler.split_once("::")?;
             let is_row = api.chars().all(char::is_alphanumeric) && !file.contains([':', '(', ' ']);
-            is_row.then(|| format!("broker/src/api/{module}/{file}.rs"))
+            is_row.then(|| format!("broker/server/src/api/{module}/{file}.rs"))
         })
         .collect();
     let present: BTreeSet<String> = sources
         .iter()
         .filter(|source| HANDLER_SIGNATURES.iter().any(|signature| source.text.contains(signature)))
         .map(|source| source.path.clone())
-        .filter(|path| path.starts_with("broker/src/api/"))
+        .filter(|path| path.starts_with("broker/server/src/api/"))
         .collect();
     let mut violations = Vec::new();
     if listed.is_empty() {

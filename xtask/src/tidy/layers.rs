@@ -26,23 +26,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("loadgen", &["client", "wire", "world"]),
     ("bucket", &["config", "world"]),
     (
-        "broker",
-        &[
-            "error-report",
-            "http1",
-            "auth",
-            "engine",
-            "storage",
-            "client",
-            "wire",
-            "config",
-            "world",
-            "collectors",
-            "schemas",
-            "patterns",
-        ],
-    ),
-    (
         "console",
         &[
             "error-report",
@@ -94,18 +77,51 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("xtask", &["crds", "config", "wire"]),
 ];
 
+/// The crates under `broker/`, lowest first. Each may depend on those before it.
+const BROKER_CRATES: [&str; 8] = [
+    "broker-base",
+    "broker-cluster",
+    "broker-replicas",
+    "broker-tier",
+    "broker-transfer",
+    "broker-coordinators",
+    "broker-mirror",
+    "broker",
+];
+/// The other crates that all of them may depend on.
+const BELOW_THE_BROKER: &[&str] = &[
+    "error-report",
+    "http1",
+    "auth",
+    "engine",
+    "storage",
+    "client",
+    "wire",
+    "config",
+    "world",
+    "collectors",
+    "schemas",
+    "patterns",
+];
+
+/// Returns the crates that a crate may depend on, or `None` unless it belongs to the workspace.
+fn allowed_dependencies(name: &str) -> Option<Vec<&'static str>> {
+    if let Some(position) = BROKER_CRATES.iter().position(|it| *it == name) {
+        return Some([BELOW_THE_BROKER, &BROKER_CRATES[..position]].concat());
+    }
+    let row = ALLOWED_DEPENDENCIES.iter().find(|(crate_name, _)| *crate_name == name);
+    row.map(|(_, allowed)| allowed.to_vec())
+}
+
 pub(super) fn check(sources: &[Source]) -> Result<Vec<Violation>> {
     let mut violations = Vec::new();
     for manifest in sources.iter().filter(|source| source.path.ends_with("/Cargo.toml")) {
         let Some(name) = value_of(&manifest.text, "name") else { continue };
-        let Some((_, allowed)) =
-            ALLOWED_DEPENDENCIES.iter().find(|(crate_name, _)| *crate_name == name)
-        else {
+        let Some(allowed) = allowed_dependencies(&name) else {
             bail!("{}: crate {name} has no row in xtask/src/tidy/layers.rs", manifest.path);
         };
         for dependency in dependencies(&manifest.text) {
-            let is_workspace_crate =
-                ALLOWED_DEPENDENCIES.iter().any(|(crate_name, _)| *crate_name == dependency);
+            let is_workspace_crate = allowed_dependencies(&dependency).is_some();
             if is_workspace_crate && !allowed.contains(&dependency.as_str()) {
                 let advice = format!("{name} may not use {dependency}; it may use {allowed:?}");
                 violations.push(Violation::new(&manifest.path, advice));

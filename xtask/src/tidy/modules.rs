@@ -1,5 +1,4 @@
-//! Checks imports between top-level modules: those of the broker and of its tiered storage go only to
-//! lower layers, and those of the CLI, the engine and the operator form no cycle.
+//! Checks that the top-level modules of the larger crates import each other in no cycle.
 //!
 //! The check is textual and relies on rustfmt's layout. It ignores comments and `tests` modules.
 
@@ -7,89 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Source, Violation};
 
-/// The broker's modules, lowest layer first. Modules of one layer may not import each other.
-const BROKER_LAYERS: &[&[&str]] = &[
-    &["log_limiter", "security"],
-    &[
-        "data_dir",
-        "disk_stamps",
-        "errors",
-        "health",
-        "ids",
-        "lifecycle",
-        "metrics",
-        "peer",
-        "previous_broker_epoch",
-        "router",
-        "trace",
-    ],
-    &["log_config", "memory", "metadata"],
-    &["net", "quorum"],
-    &["node"],
-    &["peer_connections"],
-    &["controller", "log_manager"],
-    &["controller_client", "partition"],
-    &["replica_manager"],
-    &["tier"],
-    &["log_reader", "readiness", "replication", "watchdog"],
-    &["coordinator", "registry", "staging"],
-    &["transactions"],
-    &["admission"],
-    &["mirror", "share"],
-    &["shard"],
-    &["api"],
-    &["exporter"],
-    &["server"],
-];
-
-/// The same for the modules of tiered storage.
-const TIER_LAYERS: &[&[&str]] = &[
-    &["keys", "limits"],
-    &["damage", "requests"],
-    &["owner", "transfers"],
-    &["read", "replication"],
-    &["audit", "collect", "recovery"],
-    &["backup"],
-    &["storage"],
-    &["disk"],
-    &["leader", "tasks"],
-];
-const TIER_ROOT: &str = "broker/src/tier/";
-
-const ACYCLIC_CRATES: [&str; 3] = ["cli/src/", "crates/engine/src/", "operator/src/"];
+/// The folders whose crates are checked.
+const ACYCLIC: [&str; 4] = ["broker/", "cli/", "crates/engine/", "operator/"];
 
 /// For each module, the names that it imports from the crate root, each with one importing file.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
 
 pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
-    let mut violations =
-        check_layers(&imports(sources, "broker/src/"), "broker/src/", BROKER_LAYERS);
-    violations.extend(check_layers(&imports(sources, TIER_ROOT), TIER_ROOT, TIER_LAYERS));
-    for root in ACYCLIC_CRATES {
-        violations.extend(check_cycles(&imports(sources, root)));
-    }
-    violations
-}
-
-fn check_layers(imports: &Imports<'_>, root: &str, layers: &[&[&str]]) -> Vec<Violation> {
-    let layer = |module: &str| layers.iter().position(|layer| layer.contains(&module));
-    let mut violations = Vec::new();
-    for (module, targets) in imports {
-        let Some(own_layer) = layer(module) else {
-            let advice = "assign it a layer in xtask/src/tidy/modules.rs";
-            violations.push(Violation::new(format!("{root}{module}"), advice));
-            continue;
-        };
-        for (target, path) in targets {
-            // A name without a layer is a re-export of the crate root, which is above all layers.
-            if layer(target).is_none_or(|other| other >= own_layer) {
-                let advice =
-                    format!("`{module}` imports `{target}`, which is not in a lower layer");
-                violations.push(Violation::new(*path, advice));
-            }
-        }
-    }
-    violations
+    let checked = sources.iter().filter(|it| ACYCLIC.iter().any(|dir| it.path.starts_with(dir)));
+    let crates: BTreeSet<&str> =
+        checked.filter_map(|it| Some(it.path.split_once("/src/")?.0)).collect();
+    let roots = crates.into_iter().map(|dir| format!("{dir}/src/"));
+    roots.flat_map(|root| check_cycles(&imports(sources, &root))).collect()
 }
 
 fn check_cycles(imports: &Imports<'_>) -> Vec<Violation> {
@@ -130,9 +58,8 @@ fn imports<'a>(sources: &'a [Source], root: &str) -> Imports<'a> {
         let code = production_code(&source.text);
         // A `_test.rs` file is a child of the module that it tests.
         let depth = segments.len() + usize::from(path.ends_with("_test"));
-        let prefix = if root == TIER_ROOT { "crate::tier::" } else { "crate::" };
-        let code = code.replace(&"super::".repeat(depth), prefix);
-        let targets = code.split(prefix).skip(1).flat_map(first_segments);
+        let code = code.replace(&"super::".repeat(depth), "crate::");
+        let targets = code.split("crate::").skip(1).flat_map(first_segments);
         let others = targets.filter(|target| *target != segments[0]);
         imports
             .entry(segments[0])
@@ -177,41 +104,32 @@ mod tests {
         check(&files.iter().map(source).collect::<Vec<_>>()).len()
     }
 
+    fn cycles_with(text: &str) -> usize {
+        violations(&[("cli/src/a/b.rs", text), ("cli/src/c.rs", "use crate::a::A;")])
+    }
+
     #[test]
-    fn upward_and_same_layer_imports_are_reported() {
+    fn every_form_of_import_counts() {
         for text in [
-            "use crate::shard::Shard;",
-            "use crate::{\n    ids::{A, B},\n    shard,\n};",
-            "fn f() { crate::api::start(); }",
-            "use super::super::shard::Shard;",
-            "use crate::StartError;",
-            "use crate::*;",
-            "use crate::controller_client::AskError;",
+            "use crate::c::C;",
+            "use crate::{\n    d::{A, B},\n    c,\n};",
+            "fn f() { crate::c::start(); }",
+            "use super::super::c::C;",
         ] {
-            assert_eq!(violations(&[("broker/src/partition/flush.rs", text)]), 1, "{text}");
+            assert_eq!(cycles_with(text), 2, "{text}");
         }
     }
 
     #[test]
-    fn downward_imports_comments_and_tests_are_allowed() {
-        for text in [
-            "use crate::{ids::{A, B}, node};",
-            "use super::Partition;",
-            "/// See [`crate::shard`].",
-            "mod tests {\n    use crate::shard;\n}",
-        ] {
-            assert_eq!(violations(&[("broker/src/partition/flush.rs", text)]), 0, "{text}");
+    fn comments_and_tests_do_not_count() {
+        for text in ["use super::c;", "/// See [`crate::c`].", "mod tests {\n    use crate::c;\n}"] {
+            assert_eq!(cycles_with(text), 0, "{text}");
         }
-    }
-
-    #[test]
-    fn a_new_broker_module_needs_a_layer() {
-        assert_eq!(violations(&[("broker/src/shared/mod.rs", "")]), 1);
     }
 
     #[test]
     fn every_import_in_a_cycle_is_reported() {
-        for root in ["cli/src", "crates/engine/src", "operator/src"] {
+        for root in ["broker/tier/src", "cli/src", "crates/engine/src", "operator/src"] {
             let paths = ["a.rs", "b/mod.rs", "c/d.rs"].map(|path| format!("{root}/{path}"));
             let files = [
                 (&*paths[0], "use crate::b;"),

@@ -5,7 +5,7 @@
 //! to consumers until it learns of the new leader. It therefore stays in the ISR, where it holds
 //! back the new high watermark, until it has applied metadata that has another leader. Its
 //! heartbeats report how far it has applied the metadata. The active controller tracks the version
-//! at which each removal became due (`broker/src/controller/pending_isr_removals.rs`).
+//! at which each removal became due (`broker/cluster/src/controller/pending_isr_removals.rs`).
 //!
 //! ```text
 //! leader ─ leadership moves ─► ISR follower ─ its heartbeat confirms the move ─► out of the ISR
