@@ -27,7 +27,7 @@ impl Tool<'_> {
 }
 
 #[test]
-fn kafka_features_describes_downgrades_and_upgrades_a_level() -> Result<()> {
+fn kafka_features_describes_the_levels_and_shows_why_a_change_is_refused() -> Result<()> {
     if is_control() {
         return Ok(());
     }
@@ -35,24 +35,20 @@ fn kafka_features_describes_downgrades_and_upgrades_a_level() -> Result<()> {
     let server = Server::start(&[])?;
     let tool = Tool { kafka: &kafka, address: server.address() };
     let described = tool.finalized()?;
-    for field in ["SupportedMinVersion: 1", "SupportedMaxVersion: 12", "FinalizedVersionLevel: 12"]
+    for field in ["SupportedMinVersion: 12", "SupportedMaxVersion: 12", "FinalizedVersionLevel: 12"]
     {
         ensure!(described.contains(field), "{field}: {described}");
     }
-    for (line, expected, level) in [
-        (format!("downgrade --feature {FEATURE}=1 --dry-run"), "can be downgraded to 1", 12),
-        (format!("downgrade --feature {FEATURE}=1"), "was downgraded to 1", 1),
-        (format!("upgrade --feature {FEATURE}=13"), "supports levels 1 to 12", 1),
-        (format!("upgrade --feature {FEATURE}=2"), "was upgraded to 2", 2),
-        ("upgrade --feature no.such.feature=1".to_owned(), "unknown feature", 2),
+    for (line, expected) in [
+        (format!("upgrade --feature {FEATURE}=12 --dry-run"), "can be upgraded to 12"),
+        (format!("downgrade --feature {FEATURE}=9"), "cannot be lowered"),
+        (format!("upgrade --feature {FEATURE}=13"), "supports levels 12 to 12"),
+        ("upgrade --feature no.such.feature=1".to_owned(), "unknown feature"),
     ] {
         let output = tool.run(&line)?;
         ensure!(output.contains(expected), "{line}: {output}");
         let described = tool.finalized()?;
-        ensure!(
-            described.contains(&format!("FinalizedVersionLevel: {level}")),
-            "{line}: {described}"
-        );
+        ensure!(described.contains("FinalizedVersionLevel: 12"), "{line}: {described}");
     }
     Ok(())
 }

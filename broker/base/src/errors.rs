@@ -6,9 +6,9 @@ use engine::group::GroupError;
 use engine::log::{AdmitError, SequenceError};
 use engine::metadata::{
     AcquireLeaseError, AlterConfigsError, AlterPartitionError, CommitTierError,
-    CreatePartitionsError, CreateTopicError, DeleteTopicError, DrainBrokerError, ElectLeaderError,
-    FeatureProblem, ForgetBrokerError, LevelTooLow, MirrorError, ReassignError, Refusal,
-    SecurityError, UndeleteError, UnknownBroker, UnregisterBrokerError, UpdateFeaturesError,
+    CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError, FeatureProblem,
+    ForgetBrokerError, MirrorError, ReassignError, Refusal, SecurityError, UndeleteError,
+    UnknownBroker, UnregisterBrokerError, UpdateFeaturesError,
 };
 use engine::txn::TxnError;
 use storage::{AppendError, ReadError};
@@ -110,7 +110,6 @@ impl KafkaCode for CreateTopicError {
             Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
             Self::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
-            Self::LevelTooLow(error) => error.code(),
             Self::NullConfig { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
         }
     }
@@ -123,7 +122,7 @@ impl KafkaCode for DeleteTopicError {
             Self::UnknownId => ErrorCode::UnknownTopicId,
             Self::Duplicate => ErrorCode::InvalidRequest,
             Self::Disabled => ErrorCode::TopicDeletionDisabled,
-            Self::Refused(_) | Self::CannotKeep(_) => ErrorCode::PolicyViolation,
+            Self::Refused(_) => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -198,26 +197,10 @@ impl KafkaCode for UnknownBroker {
 impl KafkaCode for MirrorError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::LevelTooLow(error) => error.code(),
             Self::NotFound(_) => ErrorCode::ResourceNotFound,
             Self::AlreadyExists(_) => ErrorCode::DuplicateResource,
             Self::Invalid(_) => ErrorCode::InvalidRequest,
             Self::Refused(_) => ErrorCode::PolicyViolation,
-        }
-    }
-}
-
-impl KafkaCode for LevelTooLow {
-    fn code(&self) -> ErrorCode {
-        ErrorCode::UnsupportedVersion
-    }
-}
-
-impl KafkaCode for DrainBrokerError {
-    fn code(&self) -> ErrorCode {
-        match self {
-            Self::Unknown(unknown) => unknown.code(),
-            Self::LevelTooLow(too_low) => too_low.code(),
         }
     }
 }
@@ -233,7 +216,6 @@ impl KafkaCode for AlterConfigsError {
             Self::NotAList { .. } | Self::Config(_) | Self::Subscription(_) => {
                 ErrorCode::InvalidConfig
             }
-            Self::LevelTooLow(error) => error.code(),
             Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownBroker { .. } => ErrorCode::BrokerIdNotRegistered,
         }
@@ -256,19 +238,9 @@ impl KafkaCode for UpdateFeaturesError {
         match self.reason {
             FeatureProblem::Duplicate => ErrorCode::InvalidRequest,
             FeatureProblem::Unknown
-            | FeatureProblem::Transactions
-            | FeatureProblem::Groups
-            | FeatureProblem::Schemas
-            | FeatureProblem::Controller(_)
-            | FeatureProblem::HasSecurityState
-            | FeatureProblem::HasMirror(_)
-            | FeatureProblem::HasDeletedTopic(_)
-            | FeatureProblem::HasOtherLogName(_)
-            | FeatureProblem::Broker { .. }
             | FeatureProblem::Downgrade(_)
-            | FeatureProblem::Upgrade(_)
-            | FeatureProblem::Tiered(_)
-            | FeatureProblem::WouldLoseState(_) => ErrorCode::InvalidUpdateVersion,
+            | FeatureProblem::Controller(_)
+            | FeatureProblem::Broker { .. } => ErrorCode::InvalidUpdateVersion,
         }
     }
 }
@@ -301,7 +273,6 @@ impl KafkaCode for AcquireLeaseError {
 impl KafkaCode for CommitTierError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::LevelTooLow(error) => error.code(),
             Self::UnknownBroker(_) => ErrorCode::StaleBrokerEpoch,
             Self::UnknownTopicId => ErrorCode::UnknownTopicId,
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
@@ -316,7 +287,6 @@ impl KafkaCode for CommitTierError {
 impl KafkaCode for SecurityError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::LevelTooLow(error) => error.code(),
             Self::Invalid(_) => ErrorCode::InvalidRequest,
             Self::Limit(..) | Self::Refused(_) => ErrorCode::PolicyViolation,
             Self::Unacceptable(_) => ErrorCode::UnacceptableCredential,

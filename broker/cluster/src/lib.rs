@@ -5,6 +5,7 @@
 
 pub mod controller;
 pub mod controller_client;
+pub mod migration;
 pub mod node;
 pub mod peer_connections;
 pub mod quorum;

@@ -187,7 +187,7 @@ impl Copier {
         let image = &self.replicas.node.state().image;
         let link = image.topic_by_id(id.topic).and_then(|topic| topic.active_link());
         link.zip(entry.checked_epoch).is_some_and(|(link, checked)| {
-            link.may_append(image, id.index, checked.epoch, entry.needs_recount)
+            link.may_append(id.index, checked.epoch, entry.needs_recount)
         })
     }
 
@@ -197,8 +197,7 @@ impl Copier {
             mirror.check_change(image, ObjectKind::Topic, &topic.name, Change::Trim).is_ok()
         };
         let is_ignored = topic.link.as_ref().is_some_and(|link| link.history.ignores_source_start);
-        // Without a history, a former standby's deletions could not be told from new ones.
-        let is_purged = is_repartition_topic(&topic.name) && image.has_mirror_history();
+        let is_purged = is_repartition_topic(&topic.name);
         (self.spec.follow_log_start || is_purged)
             && !is_ignored
             && image.mirror(&self.name).is_some_and(may_trim)

@@ -75,6 +75,7 @@ fn start_failure(error: StartError) -> Failure {
         | StartError::NotAnAddress(_)
         | StartError::ClusterId
         | StartError::CloneId
+        | StartError::OlderCluster(_)
         | StartError::ShorterRetention { .. } => Failure::new(error),
     }
 }

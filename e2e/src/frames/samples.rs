@@ -116,7 +116,6 @@ fn cluster(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
         voter_directory_id: directory,
         ..Default::default()
     })?;
-    // A mutation of this request must not downgrade a feature that the other requests need.
     add(frames, |v| UpdateFeaturesRequest {
         feature_updates: vec![update_features::request::FeatureUpdateKey {
             feature: text("klamm.metadata.version"),

@@ -62,19 +62,6 @@ fn topics_that_would_lose_jobs_are_named_at_the_creation() -> Result<()> {
 }
 
 #[test]
-fn the_settings_of_queues_need_their_feature_level() -> Result<()> {
-    let cluster = two_queues("")?;
-    cluster.run_klamm("cluster finalize --feature klamm.metadata.version --level 8 --downgrade")?;
-    assert_prints(
-        &cluster,
-        "group alter new -c klamm.share.paused=true",
-        &["exit code 1", "finalize"],
-    );
-    assert_prints(&cluster, "group create-queue new -t jobs", &["exit code 0", "will not follow"]);
-    Ok(())
-}
-
-#[test]
 fn declaring_a_queue_again_keeps_the_jobs_of_a_recreated_topic() -> Result<()> {
     let cluster = two_queues("")?;
     cluster.run_klamm("group create-queue new -t jobs")?;

@@ -45,7 +45,6 @@ static STATE: LazyLock<State> = LazyLock::new(|| {
         guards: &Vec::new,
         bytes_max: usize::MAX,
         restores: 0,
-        feature_level: 2,
         cluster_id: "",
     };
     for (format, text) in SOURCES {

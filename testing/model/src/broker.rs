@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::log::{Epochs, LogState};
-use engine::metadata::Partition;
+use engine::metadata::{LogReport, LogSummary, Partition};
 use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
 use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderState};
 use engine::replication::replica::{Event, Facts, Replica, State, Truncation, TruncationKind};
@@ -172,6 +172,18 @@ impl Node {
         node.start(metadata.epoch);
         node.apply_metadata(metadata, None);
         node
+    }
+
+    /// Describes the log to the controller, if the broker runs and knows the partition.
+    pub(crate) fn log_report(&self) -> Option<LogReport> {
+        let process = self.process.as_ref()?;
+        let log = LogSummary { start: 0, end: self.disk.end(), epochs: self.disk.epochs.clone() };
+        Some(LogReport {
+            broker: self.id,
+            broker_epoch: process.epoch,
+            leader_epoch: process.partition.as_ref()?.leader_epoch,
+            log: Some(log),
+        })
     }
 
     /// Starts a process that has flushed its existing log (`broker/replicas/src/replica_manager/logs.rs`)

@@ -20,9 +20,10 @@
 //! | `LoseController` | a quorum without a majority: no later action changes the metadata |
 //! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart in `docs/internals/restarts.md` |
 //! | `ElectPreferred` | `engine/metadata/partitions/elections.rs` |
+//! | `Recover` | `engine/metadata/partitions/recovery.rs` |
 //! | `AdvanceTime` | time passes, and followers that have not caught up since count as lagging |
 //!
-//! Not modelled: drains, unclean elections (except as a mutant), retention (all logs start at 0),
+//! Not modelled: drains, elections that an administrator forces (except as a mutant), retention (all logs start at 0),
 //! transactions, corrupt logs, and the leader's lease, so a replaced leader may continue
 //! indefinitely. A reassignment adds or removes one of the three replicas. The quorum is a single
 //! reliable register. A Fetch is either answered immediately, or delivered late with its response

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use config::Settings;
 use engine::metadata::{
-    Broker, Controller, Decision, Image, METADATA_VERSION, Partition, PendingIsrRemoval,
-    Predecessor, Record, Registration, SupportedFeature,
+    Broker, Controller, Decision, Image, LogReports, Partition, PendingIsrRemoval, Predecessor,
+    Record, Registration, SupportedFeature,
 };
-use engine::{BrokerId, TopicId};
+use engine::{BrokerId, LeaderEpoch, TopicId};
 
 use crate::broker::{MetadataView, Node};
 use crate::mutant::Mutant;
@@ -27,14 +27,8 @@ pub(crate) struct Metadata {
 
 impl Metadata {
     /// Creates metadata in which `nodes` are registered and the partition has the given state.
-    pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition, may_demote: bool) -> Self {
+    pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition) -> Self {
         let mut image = Image::default();
-        if may_demote {
-            let supported = SupportedFeature::for_this_build();
-            let feature = supported.iter().find(|it| &*it.name == METADATA_VERSION);
-            let level = feature.expect("every build has the feature").max;
-            image.apply(&Record::Feature { name: METADATA_VERSION.into(), level });
-        }
         for node in nodes {
             let epoch = node.process.as_ref().map_or(-1, |process| process.epoch);
             let Registration { id, incarnation, directory, listeners, rack, features, .. } =
@@ -85,6 +79,19 @@ impl Metadata {
             Controller::new(&self.image, settings).replication().pending_isr_removals();
         removals.retain(has_applied);
         removals
+    }
+
+    /// Elects the best of the running replicas' logs, if the rules allow it. The controller waits for
+    /// no other replica, as after its timeout.
+    pub(crate) fn recover(
+        &mut self,
+        nodes: &[Arc<Node>],
+        settings: &Settings,
+        mutant: Option<Mutant>,
+    ) {
+        let reports = nodes.iter().filter_map(|node| node.log_report()).collect();
+        let reports = LogReports::from([((TOPIC, 0), reports)]);
+        self.decide(settings, mutant, |c| c.unclean_recovery().recover(&reports, |_, _| false));
     }
 
     /// Returns the target replicas with `id` added, or removed if it is already among them.
@@ -156,6 +163,23 @@ impl Metadata {
             self.set_partition(partition);
         }
         epoch
+    }
+
+    /// For a mutant: elects the first live replica of a leaderless partition, whatever its log has.
+    pub(crate) fn elect_any_live_replica(&mut self) {
+        let current = &self.partition;
+        let live = current.replicas.iter().copied().find(|id| !self.broker(*id).fenced);
+        if let (None, Some(id)) = (current.leader, live) {
+            self.set_partition(Partition {
+                leader: Some(id),
+                leader_epoch: LeaderEpoch(current.leader_epoch.0 + 1),
+                partition_epoch: current.partition_epoch + 1,
+                isr: vec![id],
+                elr: Vec::new(),
+                last_known_elr: Vec::new(),
+                ..Partition::clone(current)
+            });
+        }
     }
 
     fn set_partition(&mut self, partition: Partition) {

@@ -25,8 +25,14 @@ pub struct Replication {
 impl Replication {
     /// Creates the model for `scenario`, optionally with a mutant.
     pub fn new(scenario: Scenario, mutant: Option<Mutant>) -> Self {
-        let properties =
-            Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
+        let durability = match scenario.durability {
+            Durability::Replicated => "replicated",
+            Durability::Fsync => "fsync",
+        };
+        let properties = Properties::from([
+            ("min.insync.replicas".to_owned(), MIN_ISR.to_string()),
+            ("klamm.durability".to_owned(), durability.to_owned()),
+        ]);
         let settings = Settings::resolve(properties).expect("the setting is valid");
         Self { scenario, mutant, settings }
     }
@@ -69,6 +75,9 @@ impl Replication {
         }
         if !state.metadata.pending_isr_removals(&state.nodes, &self.settings).is_empty() {
             actions.push(Action::RemoveFromIsr);
+        }
+        if state.metadata.partition.leader.is_none() {
+            actions.push(Action::Recover);
         }
         if state.nodes.iter().any(|node| state.metadata.is_degraded(node.id)) {
             actions.push(Action::EndDemotion);
@@ -196,7 +205,7 @@ impl Model for Replication {
             let view = MetadataView { partition, epoch: i64::from(id.0), is_fenced: false };
             Arc::new(Node::new(id, view))
         });
-        let metadata = Metadata::new(&nodes, &partition, self.scenario.budget.demotions > 0);
+        let metadata = Metadata::new(&nodes, &partition);
         let (proposals, delayed_fetches, history) = (Vec::new(), Vec::new(), History::default());
         vec![State {
             metadata,

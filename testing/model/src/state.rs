@@ -126,6 +126,8 @@ pub enum Action {
     LoseDisk(usize),
     /// A preferred leader election is requested.
     ElectPreferred,
+    /// The controller compares the logs of a leaderless partition, and elects the best.
+    Recover,
     /// A reassignment removes a broker's replica, or adds it again.
     Reassign(usize),
     /// The controller removes brokers from the ISR after their heartbeats show that they have
@@ -147,6 +149,7 @@ impl Action {
                 | Self::Demote(_)
                 | Self::EndDemotion
                 | Self::ElectPreferred
+                | Self::Recover
                 | Self::Reassign(_)
                 | Self::RemoveFromIsr
         )

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use engine::Offset;
 use engine::metadata::{
-    AlterPartition, Controller, Degradation, DegradedBroker, ElectionType, Heartbeat, Reassignment,
+    AlterPartition, Controller, Degradation, DegradedBroker, Heartbeat, Reassignment,
 };
 use wire::private::health::DegradedReason;
 
@@ -95,8 +95,10 @@ impl Replication {
             }
             Action::ElectPreferred => {
                 state.budget.elections -= 1;
-                self.elect(state, ElectionType::Preferred);
+                let elect = |c: Controller<'_>| c.replication().elect_preferred_leaders(None);
+                state.metadata.decide(&self.settings, self.mutant, elect);
             }
+            Action::Recover => state.metadata.recover(&state.nodes, &self.settings, self.mutant),
             Action::Reassign(idx) => self.reassign(state, idx),
             Action::RemoveFromIsr => {
                 let isr_removals =
@@ -110,7 +112,7 @@ impl Replication {
             }
         }
         if self.mutant == Some(Mutant::ElectsUncleanly) {
-            self.elect(state, ElectionType::Unclean);
+            state.metadata.elect_any_live_replica();
         }
         self.acknowledge(state);
         self.record_flushed(state);
@@ -265,11 +267,6 @@ impl Replication {
         let leader = state.metadata.partition.leader;
         state.history.was_elr_elected |=
             leader != before.leader && leader.is_some_and(|id| before.elr.contains(&id));
-    }
-
-    fn elect(&self, state: &mut State, election: ElectionType) {
-        let elect = |c: Controller<'_>| c.replication().elect_leaders(election, None);
-        state.metadata.decide(&self.settings, self.mutant, elect);
     }
 
     /// Lets each leader advance its high watermark, expose it and acknowledge the records below it.

@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn comments_and_tests_do_not_count() {
-        for text in ["use super::c;", "/// See [`crate::c`].", "mod tests {\n    use crate::c;\n}"] {
+        for text in ["use super::c;", "/// See [`crate::c`].", "mod tests {\n    use crate::c;\n}"]
+        {
             assert_eq!(cycles_with(text), 0, "{text}");
         }
     }

@@ -72,7 +72,7 @@ impl Identity {
             name: self.user().into(),
             ..Default::default()
         };
-        // An older controller reads only the name field, and has ACLs for the legacy form.
+        // A certificate with two names has its legacy one in the name field.
         if let Some(legacy) = self.users().nth(1) {
             data.name = legacy.into();
             data.unknown.add(Tag::UserName, self.user().to_owned().into());

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 use broker_base::memory::MetadataBudget;
 use broker_base::metadata::{CommitError, State, encode_records};
 use engine::metadata::{
-    Controller, Decision, Handover, Image, METADATA_VERSION, PartitionChangeCounts, Record,
-    Resource, correct_mirror_links,
+    Controller, Decision, Handover, PartitionChangeCounts, Record, Resource, correct_mirror_links,
+    migration_records,
 };
 use tokio::sync::{mpsc, oneshot};
 use world::watch;
@@ -24,13 +24,10 @@ use crate::quorum::Quorum;
 const BATCH_MAX: usize = 256;
 
 type Completion = Box<dyn FnOnce(Result<(), CommitError>) + Send>;
-/// The state that an event decides on, and the counters that it may update.
-type DecisionContext<'a> = (&'a Controller<'a>, &'a mut PartitionChangeCounts);
 /// An event that may write records. If it is given an error, it passes that to its caller and
 /// decides nothing.
 type WriteEvent = Box<
-    dyn FnOnce(Result<DecisionContext<'_>, CommitError>) -> Option<(Vec<Record>, Completion)>
-        + Send,
+    dyn FnOnce(Result<&Controller<'_>, CommitError>) -> Option<(Vec<Record>, Completion)> + Send,
 >;
 
 /// A read-only event. It is given the published state and, while a proposal is in flight, also the
@@ -54,25 +51,16 @@ impl EventQueueRef {
         &self,
         decide: impl FnOnce(&Controller<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<R, CommitError> {
-        self.decide_and_count(move |controller, _| decide(controller)).await
-    }
-
-    /// Like [`Self::decide`], for decisions whose records do not show every change that should be
-    /// counted.
-    pub(crate) async fn decide_and_count<R: Send + 'static>(
-        &self,
-        decide: impl FnOnce(&Controller<'_>, &mut PartitionChangeCounts) -> Decision<R> + Send + 'static,
-    ) -> Result<R, CommitError> {
         self.decide_with_handovers(decide).await.map(|(reply, _)| reply)
     }
 
-    /// Like [`Self::decide_and_count`], and also returns the leader changes that are now pending.
+    /// Like [`Self::decide`], and also returns the leader changes that are now pending.
     pub(super) async fn decide_with_handovers<R: Send + 'static>(
         &self,
-        decide: impl FnOnce(&Controller<'_>, &mut PartitionChangeCounts) -> Decision<R> + Send + 'static,
+        decide: impl FnOnce(&Controller<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<(R, Vec<Handover>), CommitError> {
-        self.submit(move |controller, changes| {
-            let mut decision = decide(controller, changes);
+        self.submit(move |controller| {
+            let mut decision = decide(controller);
             let handovers = controller.replication().defer_handovers(&mut decision.records);
             (decision, handovers)
         })
@@ -84,27 +72,25 @@ impl EventQueueRef {
         &self,
         decide: impl FnOnce(&Controller<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<R, CommitError> {
-        self.submit(move |it, _| (decide(it), Vec::new())).await.map(|(reply, _)| reply)
+        self.submit(move |it| (decide(it), Vec::new())).await.map(|(reply, _)| reply)
     }
 
     async fn submit<R: Send + 'static>(
         &self,
-        decide: impl FnOnce(&Controller<'_>, &mut PartitionChangeCounts) -> (Decision<R>, Vec<Handover>)
-        + Send
-        + 'static,
+        decide: impl FnOnce(&Controller<'_>) -> (Decision<R>, Vec<Handover>) + Send + 'static,
     ) -> Result<(R, Vec<Handover>), CommitError> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let pending = Arc::clone(&self.handovers);
-        let write: WriteEvent = Box::new(move |context| {
-            let (controller, changes) = match context {
-                Ok(context) => context,
+        let write: WriteEvent = Box::new(move |controller| {
+            let controller = match controller {
+                Ok(controller) => controller,
                 Err(error) => {
                     // The caller may have stopped waiting.
                     let _ = reply_tx.send(Err(error));
                     return None;
                 }
             };
-            let (Decision { mut records, reply }, handovers) = decide(controller, changes);
+            let (Decision { mut records, reply }, handovers) = decide(controller);
             correct_mirror_links(controller.image, &mut records);
             let complete: Completion = Box::new(move |committed| {
                 if committed.is_ok() {
@@ -157,20 +143,6 @@ pub(crate) struct EventQueue {
     in_doubt: Option<u64>,
     budget: MetadataBudget,
     changes: Arc<Mutex<PartitionChangeCounts>>,
-}
-
-/// Asserts that every broker can read the records. The engine must reject changes that need a
-/// higher `metadata.version` than the finalized one.
-fn assert_readable(records: &[Record], image: &Image) {
-    let mut level = image.metadata_version();
-    for record in records {
-        assert!(record.level() <= level, "level {level} is finalized: {record:?}");
-        if let Record::Feature { name, level: finalized } = record
-            && **name == *METADATA_VERSION
-        {
-            level = level.max(*finalized);
-        }
-    }
 }
 
 /// Logs dynamic settings that are accepted but have no effect.
@@ -245,17 +217,23 @@ impl EventQueue {
         let mut completions = Vec::new();
         // Only this task writes the counters, so it can work on a copy.
         let mut changes = *self.changes.lock().expect("the lock is not poisoned");
+        // Every decision assumes the levels of this build.
+        let migration = migration_records(&next.image);
+        if !migration.is_empty() {
+            tracing::info!("raising the feature levels that an older version has left");
+            encode_records(&migration, &mut encoded);
+            next.apply(&migration, self.quorum.node());
+        }
         for write in writes {
             // Yield, because this thread also sends the quorum's heartbeats.
             tokio::task::yield_now().await;
-            let decision = write(Ok((&next.controller(), &mut changes)));
+            let decision = write(Ok(&next.controller()));
             let Some((records, complete)) = decision else { continue };
             let limit = self.budget.limit(&next.settings.broker);
             if !next.image.admits(&records, limit) {
                 complete(Err(CommitError::MemoryLimit { limit }));
                 continue;
             }
-            assert_readable(&records, &next.image);
             warn_of_ignored_settings(&records);
             encode_records(&records, &mut encoded);
             changes.count(&records, &next.image);

@@ -44,7 +44,7 @@ impl ActiveController {
         &self,
         decide: impl FnOnce(&Controller<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<R, CommitError> {
-        let (reply, handovers) = self.control.decide_with_handovers(|it, _| decide(it)).await?;
+        let (reply, handovers) = self.control.decide_with_handovers(decide).await?;
         self.node
             .world
             .clock

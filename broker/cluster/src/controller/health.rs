@@ -125,7 +125,7 @@ async fn commit(active: &ActiveController, degraded: &[DegradedBroker]) -> Resul
     }
     let wanted = degraded.to_vec();
     let decision =
-        active.control.decide_with_handovers(move |it, _| it.brokers().set_degraded(&wanted));
+        active.control.decide_with_handovers(move |it| it.brokers().set_degraded(&wanted));
     let ((), handovers) = decision.await?;
     let handed_over = active.control.handovers.wait_for(&handovers);
     active.node.world.clock.timeout(HANDOVER_WAIT, handed_over).await;

@@ -6,11 +6,8 @@ use std::time::Duration;
 use broker_base::ids::PartitionId;
 use broker_base::peer::{PeerError, Purpose};
 use engine::BrokerId;
-use engine::log::reclaim::DiskUsage;
 use engine::metadata::balance::Loads;
-use engine::metadata::{
-    BrokerSpace, Capacities, Image, LEVEL_MIRRORS, METADATA_VERSION, ReplicaSize,
-};
+use engine::metadata::{BrokerSpace, Capacities, Image, ReplicaSize};
 use futures_util::future::join_all;
 use wire::describe_log_dirs::request::DescribableLogDirTopic;
 use wire::{DescribeLogDirsRequest, DescribeTrafficRequest, DescribeTrafficResponse};
@@ -34,8 +31,6 @@ pub trait LocalSizes {
 /// What one broker has reported.
 struct Report {
     sizes: BTreeMap<PartitionId, u64>,
-    /// The free space on the volume.
-    available: Option<u64>,
     traffic: DescribeTrafficResponse,
 }
 
@@ -45,18 +40,8 @@ impl Report {
     }
 
     fn space(&self) -> Option<BrokerSpace> {
-        if let Ok(capacity) = u64::try_from(self.traffic.usable_bytes) {
-            let required = self.traffic.required_bytes.unsigned_abs();
-            return Some(BrokerSpace { capacity, required });
-        }
-        // Older versions report only this, and free nothing.
-        let usage = DiskUsage {
-            used: self.sizes.values().sum(),
-            limit: self.nominal_capacity(),
-            available: self.available,
-            ..DiskUsage::default()
-        };
-        BrokerSpace::of(&usage, 0)
+        let capacity = u64::try_from(self.traffic.usable_bytes).ok()?;
+        Some(BrokerSpace { capacity, required: self.traffic.required_bytes.unsigned_abs() })
     }
 
     fn add_to(&self, loads: &mut Loads, id: BrokerId, image: &Image) {
@@ -102,7 +87,7 @@ async fn measure(active: &ActiveController, local: &impl LocalSizes, timeout: Du
             return ask(active, id, &state.image).await;
         }
         let sizes = local.partition_sizes().await;
-        Some(Report { sizes, available: None, traffic: local.traffic().await })
+        Some(Report { sizes, traffic: local.traffic().await })
     };
     let in_time = async |id: BrokerId| {
         let report = active.node.world.clock.timeout(timeout, report_of(id)).await;
@@ -118,12 +103,6 @@ async fn measure(active: &ActiveController, local: &impl LocalSizes, timeout: Du
         report.add_to(&mut loads, id, &state.image);
     }
     loads
-}
-
-/// Whether a broker serves DescribeTraffic. Private APIs are not advertised, and this one was released with mirrors.
-fn reports_traffic(image: &Image, id: BrokerId) -> bool {
-    let mut features = image.broker(id).into_iter().flat_map(|broker| &broker.features);
-    features.any(|feature| &*feature.name == METADATA_VERSION && feature.max >= LEVEL_MIRRORS)
 }
 
 /// Deleted topics are described only by name.
@@ -147,11 +126,7 @@ async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<R
             dirs.results.extend(connection.send(&request, TIMEOUT).await?.results);
         }
         let request = DescribeTrafficRequest { include_partitions: true, ..Default::default() };
-        let traffic = if reports_traffic(image, id) {
-            connection.send(&request, TIMEOUT).await?
-        } else {
-            DescribeTrafficResponse::default()
-        };
+        let traffic = connection.send(&request, TIMEOUT).await?;
         Ok::<_, PeerError>((dirs, traffic))
     };
     let (dirs, traffic) = match exchange.await {
@@ -161,7 +136,6 @@ async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<R
             return None;
         }
     };
-    let dir = dirs.results.first()?;
     let mut sizes = BTreeMap::new();
     for topic in dirs.results.iter().flat_map(|it| &it.topics) {
         let Some(metadata) = image.topic_or_deleted(&topic.name) else { continue };
@@ -170,5 +144,5 @@ async fn ask(active: &ActiveController, id: BrokerId, image: &Image) -> Option<R
             sizes.insert(id, u64::try_from(partition.partition_size).unwrap_or(0));
         }
     }
-    Some(Report { sizes, available: u64::try_from(dir.usable_bytes).ok(), traffic })
+    Some(Report { sizes, traffic })
 }

@@ -63,16 +63,11 @@ impl ControllerRequest for BrokerRegistrationRequest {
         };
         let cluster_id = Arc::clone(&active.node.cluster_id);
         let shared = Arc::clone(active);
-        let outcome = active.control.decide_and_count(move |controller, changes| {
+        let outcome = active.control.decide(move |controller| {
             let registered = controller.image.broker(registration.id);
             let predecessor = shared.heartbeats.predecessor(id, registered.map(|it| &**it));
             let registration = Registration { predecessor, ..registration };
-            let unclean = controller.brokers().count_unclean_leaderships(&registration);
-            let decision = controller.brokers().register_and_bootstrap(&cluster_id, registration);
-            if decision.reply.is_ok() {
-                changes.unclean_elections += unclean;
-            }
-            decision
+            controller.brokers().register_and_bootstrap(&cluster_id, registration)
         });
         match outcome.await {
             Ok(Ok(broker_epoch)) => {
@@ -199,8 +194,7 @@ fn add_cluster_time(active: &ActiveController, fields: &mut TaggedFields) {
     }
 }
 
-/// Returns the session timeout that a heartbeat response grants, or `None` if the controller runs
-/// an older version.
+/// Returns the session timeout that a heartbeat response grants.
 pub(crate) fn granted_session_timeout(response: &BrokerHeartbeatResponse) -> Option<Duration> {
     let field = response.unknown.get(Tag::SessionTimeout)?;
     let timeout_ms = u32::from_be_bytes(field[..].try_into().ok()?);

@@ -172,8 +172,8 @@ pub async fn elect_unclean(
         .control
         .decide(move |it| it.unclean_recovery().elect_unclean(requested, &reports, validate_only))
         .await?;
-    for ((topic, index), result) in reply.iter().filter(|_| !validate_only) {
-        if let Ok(Some(outcome)) = result {
+    for ((topic, index), result) in &reply {
+        if !validate_only && let Ok(outcome) = result {
             tracing::warn!(partition = %format_args!("{topic}-{index}"), %outcome, "unclean leader election");
         }
     }

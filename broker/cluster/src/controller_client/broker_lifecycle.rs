@@ -25,6 +25,7 @@ use world::{Pool, watch};
 use super::leader_lease::{LeaderLease, millis};
 use super::{ChannelError, ControllerChannel};
 use crate::controller::{granted_session_timeout, nearly_full_field};
+use crate::migration::OlderCluster;
 use crate::node::Node;
 
 /// The timeout of a request to the controller.
@@ -188,12 +189,13 @@ pub struct RegistrationInfo {
     pub is_older_copy: bool,
 }
 
-/// Registers the broker, retrying until it succeeds. Returns the broker epoch.
+/// Registers the broker, retrying until it succeeds or an older controller refuses this version.
+/// Returns the broker epoch.
 pub async fn register(
     lifecycle: &BrokerLifecycle,
     channel: &ControllerChannel,
     info: &RegistrationInfo,
-) -> i64 {
+) -> Result<i64, OlderCluster> {
     let mut last_error_code = None;
     loop {
         channel.check_disk(info.listeners.first()).await;
@@ -204,10 +206,17 @@ pub async fn register(
                 lifecycle.epoch.store(response.broker_epoch, Ordering::Release);
                 lifecycle.on_cluster_time(&response.unknown, sent_at);
                 lifecycle.node.lifecycle.not_ready.clear();
-                return response.broker_epoch;
+                return Ok(response.broker_epoch);
             }
             Ok(response) => {
                 let code = ErrorCode::from_number(response.error_code);
+                // If this node kept trying, it could become the controller, and migrate the cluster.
+                if code == Some(ErrorCode::UnsupportedVersion)
+                    && lifecycle.node.state().image.needs_migration()
+                    && let Some(controller) = lifecycle.node.leadership().leader
+                {
+                    return Err(OlderCluster { node: controller });
+                }
                 let name = code.map_or("an unknown error", ErrorCode::name);
                 if last_error_code != Some(response.error_code) {
                     last_error_code = Some(response.error_code);
@@ -370,7 +379,7 @@ async fn register_again(
     let write =
         move || previous_broker_epoch::write_pending(&*disk, &dir, previous_epoch, incarnation);
     blocking(&*world.tasks, Pool::Flush, write).await?;
-    let epoch = register(lifecycle, channel, info).await;
+    let epoch = register(lifecycle, channel, info).await.map_err(io::Error::other)?;
     let (disk, dir) = (Arc::clone(&world.disk), data_dir.to_owned());
     let write = move || previous_broker_epoch::write_registered(&*disk, &dir, epoch);
     blocking(&*world.tasks, Pool::Flush, write).await

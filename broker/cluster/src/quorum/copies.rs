@@ -110,8 +110,8 @@ async fn compare_with_leader(core: &Core, leader: u64) -> Result<Outcome, PeerEr
         Some((hello.directory, stamps?.process))
     };
     let (answer, other) = tokio::join!(biased; greet(core, leader, &address), at_other_address);
-    // Versions before 0.4.0 know no stamps.
-    let (hello, Some(stamps)) = answer? else { return Ok(pass_unless_copy(core)) };
+    // A leader without stamps is too old for this node, and will refuse its registration.
+    let (hello, Some(stamps)) = answer? else { return Ok(Outcome::Passed) };
     if let Some(((directory, process), other_address)) = other.zip(other_address)
         && directory == hello.directory
         && process != stamps.process
@@ -148,13 +148,6 @@ async fn compare_with_leader(core: &Core, leader: u64) -> Result<Outcome, PeerEr
 fn has_advanced(first: &Stamps, later: &Stamps) -> bool {
     // This count only records a loss.
     later.seen.is_some_and(|it| it.count != i64::MAX) && later.seen != first.seen
-}
-
-fn pass_unless_copy(core: &Core) -> Outcome {
-    match core.identity.disk.is_older_copy() {
-        true => Outcome::Refused(CopyError::BehindCluster),
-        false => Outcome::Passed,
-    }
 }
 
 async fn greet(

@@ -78,7 +78,7 @@ use self::lineage::LineageStore;
 pub use self::lineage::{discard_metadata, discard_superseded, is_superseded};
 use self::log_store::LogStore;
 use self::proposal::{Outcome, Proposal, Runtime, Types};
-pub use self::recover::{RecoverError, Recovery, RecoveryInfo, RecoveryKind};
+pub use self::recover::{RecoverError, Recovery, RecoveryInfo, RecoveryKind, stored_image};
 pub use self::serve::QuorumRef;
 use self::state_machine::StateMachine;
 pub use self::transport::Identity;
@@ -212,17 +212,6 @@ impl Core {
         self.registered_address(id).or_else(|| self.voters.get(&id).cloned())
     }
 
-    /// Triggers a snapshot after each downgrade of the metadata version, so that an older build can
-    /// read the state.
-    async fn snapshot_on_downgrade(self, downgraded: Rc<Notify>) {
-        loop {
-            downgraded.notified().await;
-            if self.raft.trigger().snapshot().await.is_err() {
-                return;
-            }
-        }
-    }
-
     /// Spawns an essential task.
     fn spawn(future: impl Future<Output = ()> + 'static) {
         // The task ends with the process or the quorum.
@@ -302,7 +291,6 @@ impl Quorum {
         let log = LogStore::open(world.clone(), dir, supervisor.clone())?;
         let state_machine =
             StateMachine::new(world.clone(), dir, node, publisher.clone(), log.writer());
-        let downgraded = state_machine.downgraded();
         let network = RaftNetwork::new(
             world.clone(),
             peers.clone(),
@@ -343,7 +331,6 @@ impl Quorum {
         Core::spawn(observer::observe(core.clone()));
         let quorum = Self { core, leaderships };
         let quorum_ref = serve::start(quorum.clone());
-        Core::spawn(quorum.core.clone().snapshot_on_downgrade(downgraded));
         Ok((quorum, quorum_ref))
     }
 

@@ -17,7 +17,7 @@ use broker_base::metadata::{RecordsError, State, decode_records};
 use bytes::Bytes;
 use config::{Properties, Settings};
 use engine::BrokerId;
-use engine::metadata::Record;
+use engine::metadata::{Image, Record};
 use openraft::EntryPayload;
 use wire::Uuid;
 use world::{Disk, OpenMode, World};
@@ -275,6 +275,15 @@ fn read(
     }
     let bytes = disk.read(&path).map_err(|source| StoreError::Io { path: path.clone(), source })?;
     Ok(Some((bytes.into(), path)))
+}
+
+/// Reads the metadata in a data directory without changing it. It blocks.
+pub fn stored_image(
+    disk: &dyn Disk,
+    data_dir: &DataDir,
+    node: BrokerId,
+) -> Result<Image, RecoverError> {
+    Ok(replay(disk, &data_dir.metadata_dir(), node)?.state.image)
 }
 
 /// Applies the snapshot and all later entries, including those not known to be committed.

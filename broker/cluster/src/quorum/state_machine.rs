@@ -16,7 +16,6 @@ use engine::BrokerId;
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
-use tokio::sync::Notify;
 use world::tasks::blocking;
 use world::{Disk, Pool, World};
 
@@ -40,7 +39,6 @@ pub(crate) struct StateMachine {
     bytes_since_snapshot: Rc<Cell<u64>>,
     /// The number of applied bytes that makes a snapshot due.
     snapshot_threshold: u64,
-    downgraded: Rc<Notify>,
 }
 
 /// The snapshot file.
@@ -144,15 +142,8 @@ impl StateMachine {
             },
             bytes_since_snapshot: Rc::default(),
             snapshot_threshold: snapshot_threshold.unsigned_abs(),
-            downgraded: Rc::default(),
             state,
         }
-    }
-
-    /// Returns the signal for a downgrade of the metadata version. The next start may run an older
-    /// build that cannot read the earlier records, so a snapshot must replace them.
-    pub(crate) fn downgraded(&self) -> Rc<Notify> {
-        Rc::clone(&self.downgraded)
     }
 
     fn apply_one(&mut self, proposal: &Proposal) -> io::Result<Outcome> {
@@ -166,13 +157,8 @@ impl StateMachine {
             return Ok(Outcome::Stale);
         }
         let records = decode_records(&proposal.records).map_err(invalid_data)?;
-        let level = self.state.image.metadata_version();
         Arc::make_mut(&mut self.state).apply(&records, self.node);
         self.publisher.retain_records(self.state.version, &proposal.records);
-        if self.state.image.metadata_version() < level {
-            self.add_bytes(self.snapshot_threshold);
-            self.downgraded.notify_one();
-        }
         Ok(Outcome::Applied)
     }
 

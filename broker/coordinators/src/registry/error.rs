@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use engine::BrokerId;
-use engine::metadata::{SCHEMA_REGISTRY, SCHEMA_VERSION};
+use engine::metadata::SCHEMA_REGISTRY;
 
 /// The reason why the registry's log cannot be used. A later attempt may succeed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -43,11 +43,7 @@ impl Unavailable {
     }
 }
 
-/// The reason why the cluster accepts no changes to the registry.
+/// Why the cluster accepts no changes to the registry.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(super) enum ReadOnly {
-    #[error("This cluster is a read-only copy")]
-    Copy,
-    #[error("Changes require {SCHEMA_VERSION} 1; hint: run `klamm cluster finalize`")]
-    NotFinalized,
-}
+#[error("This cluster is a read-only copy")]
+pub(super) struct ReadOnly;

@@ -20,7 +20,6 @@ use std::time::Duration;
 use broker_base::security::Session;
 use broker_cluster::controller_client::ControllerChannel;
 use broker_cluster::node::Node;
-use engine::metadata::SCHEMA_VERSION;
 use engine::metadata::recovery_count;
 use schemas::registry::{
     Action, ApiError, Context, Decision, Request, Response, State, ValidatorCache,
@@ -209,11 +208,7 @@ impl Registry {
     }
 
     fn check_writable(&self) -> Result<(), ReadOnly> {
-        let image = &self.node.state().image;
-        if image.is_read_only_copy() {
-            return Err(ReadOnly::Copy);
-        }
-        image.feature(SCHEMA_VERSION).map(drop).ok_or(ReadOnly::NotFinalized)
+        if self.node.state().image.is_read_only_copy() { Err(ReadOnly) } else { Ok(()) }
     }
 
     /// Runs a request against the current snapshot, and returns that snapshot's position.
@@ -245,7 +240,6 @@ impl Registry {
                 guards: &|| access.as_ref().map(|it| it.guards(&cluster)).unwrap_or_default(),
                 bytes_max: usize::try_from(cluster.settings.broker.schema_registry_max_bytes)
                     .unwrap_or(usize::MAX),
-                feature_level: cluster.image.feature(SCHEMA_VERSION).unwrap_or(0),
                 cluster_id: &cluster_id,
                 restores: recovery_count(&cluster.image),
             };

@@ -12,7 +12,7 @@ use broker_base::peer::Purpose;
 use config::{GroupSettings, TimestampType};
 use engine::Offset;
 use engine::group::ClusterView;
-use engine::metadata::{Resource, SHARE_VERSION};
+use engine::metadata::Resource;
 use engine::share::{LogBounds, Policy, ShareError, SharePartition, Snapshot};
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
@@ -116,7 +116,7 @@ impl SharePartitions {
             topic_id: id.topic,
             partitions: vec![PartitionData {
                 partition: id.index,
-                // An older broker takes the request for a claim, and refuses this epoch.
+                // The request only counts jobs, and claims no partition.
                 leader_epoch: -1,
                 unknown: TaggedFields::with(Tag::Jobs, |w| stored.write(w)),
             }],
@@ -271,8 +271,6 @@ impl SharePartitions {
         } else if !destination.is_empty() {
             counts.has_unusable_dead_letter_topic = !state.settings.groups.dead_letter_auto_create;
         }
-        counts.has_unusable_dead_letter_topic |=
-            !destination.is_empty() && state.image.feature(SHARE_VERSION) < Some(2);
         counts
     }
 }

@@ -14,7 +14,7 @@ use broker_replicas::partition::Acks;
 use bytes::BytesMut;
 use engine::Offset;
 use engine::group::ClusterView;
-use engine::metadata::{Resource, SHARE_VERSION, is_internal};
+use engine::metadata::{Resource, is_internal};
 use engine::share::{DeadLetterAccess, DeadLetterRoute};
 use engine::share::{DeadLetters, PendingRange, ShareError};
 use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
@@ -207,9 +207,6 @@ async fn destination(
     };
     let state = share.replicas.node.state();
     let prefix = &state.settings.groups.dead_letter_prefix;
-    if state.image.feature(SHARE_VERSION) < Some(2) {
-        return Err(invalid("requires share.version 2; hint: run `klamm cluster finalize`"));
-    }
     if !name.starts_with(prefix) {
         return Err(invalid(&format!(
             "must start with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"

@@ -99,12 +99,6 @@ impl TransactionManager {
     ) -> Result<Reply, ErrorCode> {
         let node = &self.replicas.node;
         let is_init = matches!(operation, Operation::Init { .. });
-        // Open transactions can still end after the feature is disabled.
-        if (is_init || matches!(operation, Operation::Add(..)))
-            && !node.state().image.has_transactions()
-        {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         // InitProducerId may add state only while over a quarter of the memory budget is free. The
         // rest is reserved for the transactions of existing transactional IDs.
         let memory = &self.coordinator.memory;

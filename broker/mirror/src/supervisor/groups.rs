@@ -363,7 +363,7 @@ impl Supervisor {
                 import
                     .positions
                     .push((name.clone(), Position { offset: imported.offset, ..position.clone() }));
-            } else if stored.is_none() && image.has_mirror_history() {
+            } else if stored.is_none() {
                 // Without any offset, the group would start at the end after a failover.
                 imported.offset = report.start_offset.min(newest.offset);
                 imported.only_if_missing = true;

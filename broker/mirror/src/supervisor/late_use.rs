@@ -95,7 +95,7 @@ impl Supervisor {
                 }
             }
             None if promoted_ids.contains(&source_id) => LeftBehind::SincePromotion,
-            // An older version has cut over, and left nothing behind.
+            // Releases before 0.3.0 stored no promoted IDs. Their cut-overs left nothing behind.
             None if promoted_ids.is_empty() && self.mirror.state == MirrorState::CutOver => {
                 LeftBehind::SincePromotion
             }

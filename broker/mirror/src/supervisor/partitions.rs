@@ -267,10 +267,8 @@ impl Supervisor {
                     .image
                     .topic_by_id(report.topic_id)
                     .and_then(|topic| topic.partition(report.index));
-                // Older brokers report no epoch.
                 if partition.is_some_and(|it| {
-                    it.leader == Some(broker)
-                        && [it.leader_epoch.0, -1].contains(&report.leader_epoch)
+                    it.leader == Some(broker) && it.leader_epoch.0 == report.leader_epoch
                 }) {
                     reports.insert(
                         PartitionId { topic: report.topic_id, index: report.index },

@@ -7,7 +7,6 @@ use broker_base::ids::PartitionId;
 use engine::TopicPartition;
 use engine::metadata::{Promotion, Promotions, Topic};
 use engine::mirror::{CutOverScope, Verdict, decide_cut_over};
-use wire::mirror::ProblemReason;
 
 use super::Supervisor;
 use super::partitions::Reports;
@@ -40,10 +39,7 @@ impl Supervisor {
         let image = &self.node.state().image;
         let history = &self.mirror.history;
         let moved_groups = history.moved_groups.union(&history.released_groups);
-        let accepted = match image.has_mirror_hazards() {
-            true => Vec::from_iter(self.mirror.spec.accepted.iter().copied()),
-            false => ProblemReason::HAZARDS.into(),
-        };
+        let accepted = Vec::from_iter(self.mirror.spec.accepted.iter().copied());
         let scope = CutOverScope {
             spec: &self.mirror.spec,
             part: self.part.as_ref(),

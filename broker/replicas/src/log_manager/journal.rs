@@ -1,4 +1,4 @@
-//! Turns the journal on and off as the feature level and the settings require, and keeps room in it (ADR 0042).
+//! Turns the journal on and off as the settings require, and keeps room in it (ADR 0042).
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,6 @@ use broker_base::data_dir;
 use broker_base::memory::Share;
 use broker_cluster::node::Node;
 use engine::log::writeback::CYCLE;
-use engine::metadata::LEVEL_JOURNAL;
 use storage::LogDir;
 use storage::journal::{JournalDamage, JournalLimits, Lsn};
 use world::disk::is_full;
@@ -103,13 +102,7 @@ impl LogManager {
         let broker = &state.settings.broker;
         let configured = u64::try_from(broker.journal_bytes).unwrap_or(self.journal.default_bytes);
         JournalLimits {
-            file_bytes: if state.image.metadata_version() >= LEVEL_JOURNAL
-                && !broker.is_controller_only()
-            {
-                configured
-            } else {
-                0
-            },
+            file_bytes: if broker.is_controller_only() { 0 } else { configured },
             buffer_bytes: self.journal.buffer_bytes,
             buffer_min_runs: usize::try_from(broker.journal_buffer_min_partitions).unwrap_or(0),
         }

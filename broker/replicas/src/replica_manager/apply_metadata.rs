@@ -88,9 +88,8 @@ impl ReplicaManager {
         let mut config_cache = TopicConfigCache::default();
         let mut settings = |id| self.partition_settings_cached(state, id, &mut config_cache);
         // A change of the broker settings or of the tiering mode affects every partition.
-        let tiering_mode =
-            |it: &State| (it.image.only_reads_bucket(), it.image.check_tiered_storage().is_ok());
-        if state.settings != previous.settings || tiering_mode(state) != tiering_mode(previous) {
+        let has_new_mode = state.image.only_reads_bucket() != previous.image.only_reads_bucket();
+        if state.settings != previous.settings || has_new_mode {
             for partition in self.open_partitions() {
                 let id = partition.borrow().id();
                 self.configure(&partition, settings(id));

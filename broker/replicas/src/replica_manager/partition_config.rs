@@ -109,7 +109,7 @@ impl ReplicaManager {
 fn resolve_topic_config(state: &State, topic: &Topic) -> TopicConfig {
     let mut overrides = state.image.config(&Resource::Topic(Arc::clone(&topic.name)));
     let has_bucket = state.settings.broker.tier_bucket.is_some();
-    let may_upload = state.image.check_tiered_storage().is_ok() && !state.image.is_read_only_copy();
+    let may_upload = !state.image.is_read_only_copy();
     if &*topic.name == SCHEMA_REGISTRY {
         // Retention must never remove a schema, however the topic was created.
         Arc::make_mut(&mut overrides).insert("cleanup.policy".to_owned(), "compact".to_owned());

@@ -4,6 +4,7 @@ use std::io;
 
 use broker_base::data_dir::DataDirError;
 use broker_base::metadata::CommitError;
+use broker_cluster::migration::OlderCluster;
 use broker_cluster::quorum::OpenQuorumError;
 use storage::OpenError;
 use world::bucket::BucketError;
@@ -55,6 +56,8 @@ pub enum StartError {
     /// The data directory is a copy from which this broker must not run.
     #[error("{0}")]
     Copy(String),
+    #[error(transparent)]
+    OlderCluster(#[from] OlderCluster),
     /// The broker epoch cannot be stored.
     #[error("cannot persist the broker epoch: {0}")]
     BrokerEpoch(io::Error),

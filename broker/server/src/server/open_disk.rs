@@ -8,7 +8,9 @@ use std::time::Duration;
 use broker_base::data_dir::{self, DataDir, DataDirError};
 use broker_base::disk_stamps::{self, CopyError, DiskStamps};
 use broker_base::lifecycle::StartupWait;
+use broker_base::peer::PeerConnector;
 use broker_base::previous_broker_epoch;
+use broker_cluster::migration::check_older_nodes_stopped;
 use broker_cluster::quorum::{self, Recovery};
 use broker_replicas::log_manager::journal;
 use config::{BrokerConfig, Restore};
@@ -48,6 +50,7 @@ pub fn rejoins_at_next_start(disk: &dyn Disk, dir: &Path) -> bool {
 pub(super) async fn open(
     world: &World,
     broker: &BrokerConfig,
+    peers: &PeerConnector,
     bucket: Option<&dyn Bucket>,
     lock_timeout: Duration,
     wait: &StartupWait,
@@ -77,9 +80,32 @@ pub(super) async fn open(
             result => break result?,
         }
     };
+    let data_dir = check_upgrade(world, broker, peers, data_dir).await?;
     wait.set(format!("the disk to replay the journal and list the logs in {}", path.display()));
     let (shared, broker) = (world.clone(), broker.clone());
     blocking(&*world.tasks, Pool::Journal, move || prepare(&shared, &broker, data_dir)).await
+}
+
+/// Refuses an impossible rolling upgrade, while the previous version can still use the directory.
+async fn check_upgrade(
+    world: &World,
+    broker: &BrokerConfig,
+    peers: &PeerConnector,
+    data_dir: DataDir,
+) -> Result<DataDir, StartError> {
+    // A new clone has the addresses of its original, which it does not join.
+    if broker.clone_of.as_ref() == Some(&data_dir.cluster_id) {
+        return Ok(data_dir);
+    }
+    let disk = Arc::clone(&world.disk);
+    let node = BrokerId(broker.node_id);
+    let read = move || (quorum::stored_image(&*disk, &data_dir, node), data_dir);
+    let (stored, data_dir) = blocking(&*world.tasks, Pool::Journal, read).await;
+    // Opening the quorum reports unreadable metadata, unless it is about to be replaced.
+    if let Ok(stored) = stored {
+        check_older_nodes_stopped(world, peers, broker, &stored).await?;
+    }
+    Ok(data_dir)
 }
 
 /// Returns the cluster ID that the data directory must have or get, if any is required.

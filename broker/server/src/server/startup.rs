@@ -78,6 +78,7 @@ impl Start {
     /// Opens the data directory. If that takes long, probes learn why.
     async fn open_disk(
         &self,
+        peers: &PeerConnector,
         bucket: Option<&dyn Bucket>,
         lock_timeout: Duration,
     ) -> Result<OpenDisk, StartError> {
@@ -92,7 +93,7 @@ impl Start {
         };
         tokio::select! {
             biased;
-            disk = open_disk::open(world, &settings.broker, bucket, lock_timeout, wait) => disk,
+            disk = open_disk::open(world, &settings.broker, peers, bucket, lock_timeout, wait) => disk,
             never = serve_probes => never,
         }
     }
@@ -103,6 +104,7 @@ impl Start {
         disk: &OpenDisk,
         shard_count: usize,
         security: Arc<Security>,
+        peers: PeerConnector,
     ) -> Result<(Arc<Node>, Quorum, QuorumRef), StartError> {
         let Self { world, clock, settings, wait } = self;
         wait.set("the disk to read the cluster metadata");
@@ -117,7 +119,6 @@ impl Start {
             startup_wait: wait.clone(),
         };
         let supervisor = TaskSupervisor::new(&world);
-        let peers = PeerConnector::new(world.clone(), id, Arc::clone(&security));
         let dir = disk.data_dir.metadata_dir();
         let (quorum, quorum_ref) =
             Quorum::open(world.clone(), peers.clone(), identity, &dir, publisher, &supervisor)
@@ -150,7 +151,8 @@ async fn run(
 ) -> Result<RunningBroker, StartError> {
     let (world, broker) = (start.world.clone(), start.settings.broker.clone());
     let security = Arc::new(Security::load(&world, &start.settings)?);
-    let disk = start.open_disk(bucket.as_deref(), lock_timeout).await?;
+    let peers = PeerConnector::new(world.clone(), BrokerId(broker.node_id), Arc::clone(&security));
+    let disk = start.open_disk(&peers, bucket.as_deref(), lock_timeout).await?;
     let listeners = bind(&world, &broker)?;
     let http = bind_http(&world, &broker)?;
     let registry_port = Port::bind(&world, &security, &broker)?;
@@ -159,7 +161,7 @@ async fn run(
         Ok(0) | Err(_) => world.tasks.cores().div_ceil(2),
         Ok(count) => count,
     };
-    let (node, quorum, quorum_ref) = start.open_quorum(&disk, shard_count, security).await?;
+    let (node, quorum, quorum_ref) = start.open_quorum(&disk, shard_count, security, peers).await?;
     let OpenDisk { data_dir, log_dir, journal_damage, previous_epoch, incarnation, .. } = disk;
     node.security.start_reloading(&node.supervisor);
     super::authentication::watch_credentials(&node);
@@ -342,7 +344,7 @@ async fn join_cluster(
     } = builder;
     let node = &logs.node;
     let channel = ControllerChannel::new(controller);
-    let epoch = register(broker_lifecycle, &channel, &registration).await;
+    let epoch = register(broker_lifecycle, &channel, &registration).await?;
     let wait = &node.lifecycle.startup_wait;
     wait.set("the metadata that has this node's registration");
     // The state that contains the registration also contains every topic that this broker can have

@@ -1,11 +1,12 @@
 //! Tests of UpdateFeatures, and of the feature levels in ApiVersions.
 
 use wire::update_features::request::FeatureUpdateKey;
-use wire::{ApiVersionsRequest, DrainBrokerRequest, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use wire::{ApiVersionsRequest, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::harness::{TestClient, text, versions, with_broker};
 
 const NAME: &str = "klamm.metadata.version";
+const LOWEST_LEVEL: i16 = 12;
 const LATEST_LEVEL: i16 = 12;
 const UPGRADE: i8 = 1;
 const SAFE: i8 = 2;
@@ -37,7 +38,7 @@ async fn finalized(peer: &mut TestClient) -> (i16, i64) {
         response.supported_features.iter().find(|it| it.name == NAME).expect("it is supported");
     assert_eq!(
         (&*supported.name, supported.min_version, supported.max_version),
-        (NAME, 1, LATEST_LEVEL)
+        (NAME, LOWEST_LEVEL, LATEST_LEVEL)
     );
     let feature =
         response.finalized_features.iter().find(|it| it.name == NAME).expect("it is finalized");
@@ -46,26 +47,25 @@ async fn finalized(peer: &mut TestClient) -> (i16, i64) {
 }
 
 #[test]
-fn every_version_of_update_features_lowers_and_raises_a_level() {
+fn every_version_of_update_features_accepts_the_current_level_and_refuses_a_downgrade() {
     with_broker(async |peer| {
-        assert_eq!(finalized(peer).await.0, LATEST_LEVEL, "a new cluster has the latest level");
+        let before = finalized(peer).await;
+        assert_eq!(before.0, LATEST_LEVEL, "a new cluster has the latest level");
         for version in versions::<UpdateFeaturesRequest>() {
-            let (_, epoch_before) = finalized(peer).await;
+            let current = feature_update(NAME, LATEST_LEVEL, UPGRADE);
+            let response = update(peer, vec![current], version).await;
+            assert_eq!(response.error_code, 0, "v{version}: {:?}", response.error_message);
+            let results = response.results.iter().map(|it| (&*it.feature, it.error_code));
+            let expected = if version < 2 { vec![(NAME, 0)] } else { Vec::new() };
+            assert_eq!(results.collect::<Vec<_>>(), expected, "v{version}");
+
             let downgrade = match version {
-                0 => FeatureUpdateKey { allow_downgrade: true, ..feature_update(NAME, 1, UPGRADE) },
-                _ => feature_update(NAME, 1, SAFE),
+                0 => FeatureUpdateKey { allow_downgrade: true, ..feature_update(NAME, 9, UPGRADE) },
+                _ => feature_update(NAME, 9, SAFE),
             };
-            for (update_key, level) in
-                [(downgrade, 1), (feature_update(NAME, LATEST_LEVEL, UPGRADE), LATEST_LEVEL)]
-            {
-                let response = update(peer, vec![update_key], version).await;
-                assert_eq!(response.error_code, 0, "v{version}: {:?}", response.error_message);
-                let results = response.results.iter().map(|it| (&*it.feature, it.error_code));
-                let expected = if version < 2 { vec![(NAME, 0)] } else { Vec::new() };
-                assert_eq!(results.collect::<Vec<_>>(), expected, "v{version}");
-                assert_eq!(finalized(peer).await.0, level, "v{version}");
-            }
-            assert_eq!(finalized(peer).await.1, epoch_before + 2, "v{version}: two decisions");
+            let response = update(peer, vec![downgrade], version).await;
+            assert_eq!(response.error_code, INVALID_UPDATE_VERSION, "v{version}");
+            assert_eq!(finalized(peer).await, before, "v{version}");
         }
     });
 }
@@ -75,13 +75,13 @@ fn invalid_updates_are_rejected_with_a_message() {
     with_broker(async |peer| {
         for version in 1..=2 {
             for (updates, expected_text) in [
-                (vec![feature_update(NAME, 1, UPGRADE)], "only allows an upgrade"),
-                (vec![feature_update(NAME, LATEST_LEVEL + 1, UPGRADE)], "supports levels 1 to 12"),
-                (vec![feature_update(NAME, 0, UNSAFE)], "supports levels 1 to 12"),
+                (vec![feature_update(NAME, 1, UPGRADE)], "cannot be lowered"),
+                (vec![feature_update(NAME, LATEST_LEVEL + 1, UPGRADE)], "supports levels 12 to 12"),
+                (vec![feature_update("share.version", 0, UNSAFE)], "cannot be lowered"),
                 (vec![feature_update(NAME, 1, 7)], "unknown upgrade type 7"),
                 (
                     vec![
-                        feature_update(NAME, 1, SAFE),
+                        feature_update(NAME, LATEST_LEVEL, UPGRADE),
                         feature_update("other.version", 1, UPGRADE),
                     ],
                     "unknown feature",
@@ -92,31 +92,12 @@ fn invalid_updates_are_rejected_with_a_message() {
                 let message = response.error_message.expect("the error has a message");
                 assert!(message.contains(expected_text), "{message}");
             }
-            let duplicate = vec![feature_update(NAME, 1, SAFE), feature_update(NAME, 1, SAFE)];
+            let duplicate = vec![
+                feature_update(NAME, LATEST_LEVEL, UPGRADE),
+                feature_update(NAME, LATEST_LEVEL, UPGRADE),
+            ];
             assert_eq!(update(peer, duplicate, version).await.error_code, 42);
-            let dry_run = UpdateFeaturesRequest {
-                feature_updates: vec![feature_update(NAME, 1, SAFE)],
-                validate_only: true,
-                ..Default::default()
-            };
-            assert_eq!(peer.call(dry_run, version).await.error_code, 0);
             assert_eq!(finalized(peer).await.0, LATEST_LEVEL, "nothing has changed");
         }
-    });
-}
-
-#[test]
-fn drain_requires_its_metadata_version() {
-    with_broker(async |peer| {
-        update(peer, vec![feature_update(NAME, 1, SAFE)], 2).await;
-        let drain = DrainBrokerRequest { broker_id: 0, mode: 2, ..Default::default() };
-        let rejected = peer.call_latest(drain.clone()).await;
-        assert_eq!(rejected.error_code, 35, "{:?}", rejected.error_message);
-        update(peer, vec![feature_update(NAME, 2, UPGRADE)], 2).await;
-        assert_eq!(peer.call_latest(drain).await.error_code, 0);
-        let lossy = update(peer, vec![feature_update(NAME, 1, SAFE)], 2).await;
-        assert_eq!(lossy.error_code, INVALID_UPDATE_VERSION, "{:?}", lossy.error_message);
-        assert_eq!(update(peer, vec![feature_update(NAME, 1, UNSAFE)], 2).await.error_code, 0);
-        assert_eq!(finalized(peer).await.0, 1);
     });
 }

@@ -57,13 +57,13 @@ impl Cycle<'_> {
     /// Returns whether the cycle has committed a new manifest.
     pub(super) async fn run(&self) -> Result<bool, RemoteTaskError> {
         let (node, tiers, id) = (&self.replicas.node, self.tiers, self.id);
-        if !self.may_run()? {
+        if !self.may_run() {
             return Ok(false);
         }
         let incarnation = tiers.owner.claim(node).await?.incarnation;
         let may_expire = node.may_expire() && tiers.owner.has_taken_back(node, incarnation).await;
         // After a start, the claim can take most of a minute. A former leader would upload orphans.
-        if !self.may_run()? {
+        if !self.may_run() {
             return Ok(false);
         }
         let (log_state, uploads) = self.capture_log_state();
@@ -253,7 +253,7 @@ impl Cycle<'_> {
 
     /// Whether this broker is still the leader, the partition has applied the latest pointer, and the
     /// cluster has an incarnation.
-    fn may_run(&self) -> Result<bool, RemoteTaskError> {
+    fn may_run(&self) -> bool {
         let (replicas, now) = (self.replicas, self.replicas.now());
         let partition = self.partition.borrow();
         let state = replicas.node.state();
@@ -261,10 +261,9 @@ impl Cycle<'_> {
         let committed = committed.and_then(|topic| topic.manifest_pointers.get(&self.id.index));
         let is_leader = partition.is_leader() && replicas.membership.lease.is_valid(now);
         if !is_leader || committed != partition.settings().tier.as_ref() {
-            return Ok(false);
+            return false;
         }
-        state.image.check_tiered_storage()?;
-        Ok(state.image.incarnation().is_some())
+        state.image.incarnation().is_some()
     }
 
     /// Returns the log state and the due uploads.

@@ -17,7 +17,6 @@ use broker_cluster::controller_client::ControllerChannel;
 use broker_replicas::partition::Partition;
 use broker_replicas::replica_manager::ReplicaManager;
 use engine::log::{Epochs, LogConfig};
-use engine::metadata::LevelTooLow;
 use engine::tier::{
     Chunk, DecodeTierError, Manifest, ManifestPointer, ObjectKind, ObjectName, RemoteSegment,
     RetentionAction,
@@ -51,8 +50,6 @@ pub(super) enum RemoteTaskError {
     Compaction(#[from] CompactError),
     #[error(transparent)]
     Commit(#[from] ManifestCommitError),
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
     #[error(
         "the quorum was recovered and klamm.tier.bucket is not set; hint: set it, or set \
          remote.storage.enable=false on the topic to give up the records that only the bucket has"

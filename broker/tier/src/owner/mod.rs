@@ -53,15 +53,12 @@ fn parse(object: &[u8]) -> Result<Owner, BucketError> {
         .ok_or_else(|| BucketError::Refused(format!("the object {KEY} cannot be read")))
 }
 
-/// Starts the cluster's first incarnation if that is possible. It runs periodically, because a
-/// feature level downgrade can remove the incarnation.
+/// Starts the cluster's first incarnation if that is possible.
 pub(crate) async fn start_first_incarnation(active_controller: &ActiveController) {
     let node = &active_controller.node;
     let can_start = {
         let image = &node.state().image;
-        image.incarnation().is_none()
-            && !image.only_reads_bucket()
-            && image.check_tiered_storage().is_ok()
+        image.incarnation().is_none() && !image.only_reads_bucket()
     };
     if can_start && node.leadership().is_active {
         let id = new_id(node);

@@ -18,16 +18,11 @@ fn ranges_of(data: &PartitionData) -> Vec<ObjectRange> {
     ObjectRange::decode(field(data, Tag::ObjectRanges)).unwrap_or_default()
 }
 
-/// Returns the download of each range in a response, in order.
+/// Returns the download of each range in a response, in order, or none if the response is invalid.
 fn downloads_of(response: &FetchResponse) -> Vec<Download> {
-    let partitions = || response.responses.iter().flat_map(|it| &it.partitions);
-    let planned =
-        partitions().map(|it| Download::decode(&ranges_of(it), field(it, Tag::Downloads)));
-    match planned.collect::<Option<Vec<_>>>() {
-        Some(downloads) => downloads.concat(),
-        // A leader of an older version sends only the ranges.
-        None => Download::plan(&partitions().flat_map(ranges_of).collect::<Vec<_>>()),
-    }
+    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    let planned = partitions.map(|it| Download::decode(&ranges_of(it), field(it, Tag::Downloads)));
+    planned.collect::<Option<Vec<_>>>().unwrap_or_default().concat()
 }
 
 /// Drops the leading batches that end at or before `offset`.

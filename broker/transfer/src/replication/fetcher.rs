@@ -31,8 +31,7 @@ const RESPONSE_BYTES_MIN: i32 = 64 << 10;
 /// The delay after a failure. It doubles each time, up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// How long to wait for the response to an interrupted Fetch before reconnecting. Leaders that run
-/// an older version ignore the interruption.
+/// How long to wait for the response to an interrupted Fetch before reconnecting.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(100);
 /// The longest wait of a Fetch without a controller, when the leader needs fetches to go on.
 const CONFIRMATION_WAIT_MS: i32 = 250;

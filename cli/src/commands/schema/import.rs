@@ -1,6 +1,5 @@
 //! `klamm schema import`: copies another registry. It checks everything before it writes, and can be repeated.
 
-use schemas::registry::FEATURE_LEVEL_MAX;
 use schemas::registry::import::{Written, end_of_import, read, remove_unsupported, write};
 use serde_json::{Value, json};
 
@@ -31,8 +30,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     let mut contents =
         read(&async |target: &str| source.get(target).await).await.map_err(Failure::new)?;
     let mode = contents.import_mode();
-    let level = admin.features().await?.get("klamm.schema.version").map(|it| it.finalized);
-    let skipped = remove_unsupported(&mut contents, level.unwrap_or(FEATURE_LEVEL_MAX));
+    let skipped = remove_unsupported(&mut contents);
     skipped.iter().for_each(|it| output::warning(output::printable(it)));
     if !skipped.is_empty() && !args.skip_unsupported {
         let count = pluralize(skipped.len(), "version");

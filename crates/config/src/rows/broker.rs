@@ -458,7 +458,7 @@ settings! {
             .valid(Validator::AtLeast(-1))
             .cluster_wide();
         /// The size up to which the journal grows. -1 means a 32nd of the volume, up to the maximum. With 0, there is
-        /// no journal, and each partition is synced by itself. The journal needs level 7 of `klamm.metadata.version`.
+        /// no journal, and each partition is synced by itself.
         journal_bytes: i64 = row("klamm.journal.bytes", Kind::Long, "-1")
             .valid(Validator::Between(-1, 268_435_456))
             .cluster_wide();

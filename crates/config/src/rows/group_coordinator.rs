@@ -17,8 +17,7 @@ const ASSIGNORS: &[&str] = &[
 settings! {
     /// The settings that no group can override.
     pub struct GroupCoordinatorConfig {
-        /// The enabled group protocols. `classic` is always enabled, and `share` depends only on
-        /// the feature `share.version`.
+        /// The enabled group protocols. `classic` and `share` are always enabled.
         protocols: String =
             row("group.coordinator.rebalance.protocols", Kind::List, "classic,consumer,streams")
                 .valid(Validator::ListOf(&["classic", "consumer", "share", "streams"]));

@@ -9,13 +9,12 @@ use super::brokers::change_broker_record;
 use super::partitions::is_live;
 use super::{
     AlterConfigs, AlterPartition, AlterPartitionError, Broker, CommitTier, ConfigChange,
-    ConfigOperation, Controller, Decision, Drain, ElectionType, FeatureUpdate, Heartbeat, Image,
-    IncrementalAlterConfigs, Lease, METADATA_VERSION, NewPartitions, NewTopic, Partition,
-    Predecessor, Reassignment, Record, Registration, Resource, SupportedFeature, TopicRef,
-    UpdateType,
+    ConfigOperation, Controller, Decision, Drain, Heartbeat, Image, IncrementalAlterConfigs, Lease,
+    LogReport, LogReports, LogSummary, NewPartitions, NewTopic, Partition, Predecessor,
+    Reassignment, Record, Registration, Resource, SupportedFeature, TopicRef, UncleanElectionReply,
 };
 use crate::ids::{BrokerId, LeaderEpoch};
-use crate::metadata::{commit_tier, complete_remote_deletion, update_features};
+use crate::metadata::{commit_tier, complete_remote_deletion};
 use crate::tier::{ManifestPointer, ObjectId};
 
 /// A metadata image and the records that produced it.
@@ -46,6 +45,26 @@ impl Cluster {
         let (id, epoch) = (BrokerId(id), self.epoch(id));
         let heartbeat = Heartbeat { id, epoch, want_fence, want_shut_down, is_caught_up: true };
         self.run(|controller| controller.brokers().heartbeat(heartbeat)).unwrap();
+    }
+
+    /// Runs an administrator's unclean election, in which all live replicas report empty logs.
+    pub(super) fn elect_unclean(
+        &mut self,
+        partitions: Option<Vec<(String, i32)>>,
+    ) -> UncleanElectionReply {
+        let mut reports = LogReports::new();
+        for topic in self.image.topics().chain(self.image.deleted_topics()) {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let live = self.image.live_brokers().map(|(broker, registered)| LogReport {
+                    broker,
+                    broker_epoch: registered.epoch,
+                    leader_epoch: partition.leader_epoch,
+                    log: Some(LogSummary::default()),
+                });
+                reports.insert((topic.id, index), live.collect());
+            }
+        }
+        self.run(|c| c.unclean_recovery().elect_unclean(partitions, &reports, false))
     }
 
     fn epoch(&self, id: i32) -> i64 {
@@ -158,21 +177,12 @@ impl Cluster {
         self
     }
 
-    /// Lowers the metadata version to the last level without unclean recovery.
-    pub(super) fn without_recovery(mut self) -> Self {
-        self.apply(Record::Feature { name: METADATA_VERSION.into(), level: 4 });
-        self
-    }
-
     /// Runs a decision, round-trips its records through the codec, applies them and checks the
     /// invariants.
     pub(crate) fn run<R>(&mut self, decide: impl FnOnce(Controller<'_>) -> Decision<R>) -> R {
         let controller = Controller::new(&self.image, &self.settings);
         let Decision { records, reply } = decide(controller);
-        let level = self.image.metadata_version();
         for record in records {
-            let is_bootstrap = matches!(record, Record::Cluster { .. } | Record::Feature { .. });
-            assert!(is_bootstrap || record.level() <= level, "level {level}: {record:?}");
             self.apply(record);
         }
         self.check();
@@ -305,7 +315,8 @@ enum Event {
     Fence { id: i32, fenced: bool },
     Unregister { id: i32 },
     Propose { name: String, index: i32, isr: Vec<i32> },
-    Elect { election: ElectionType },
+    ElectPreferred,
+    ElectUnclean,
     Reassign { name: String, index: i32, replicas: Option<Vec<i32>> },
     ReevaluatePartitions,
     ApplyIsrRemovals,
@@ -314,7 +325,6 @@ enum Event {
     Balance { is_requested: bool },
     RestorePreferredLeaders { percentage: i32 },
     Lease { id: i32, is_expired: bool },
-    Level { level: i16, update: UpdateType },
     CommitManifest { name: String, index: i32, uploaded: i64, expired: i64 },
     CompleteRemoteDeletion,
     ProducerIds,
@@ -369,8 +379,7 @@ fn event() -> impl Strategy<Value = Event> {
             index,
             isr
         }),
-        1 => prop::sample::select(vec![ElectionType::Preferred, ElectionType::Unclean])
-            .prop_map(|election| Event::Elect { election }),
+        1 => prop_oneof![Just(Event::ElectPreferred), Just(Event::ElectUnclean)],
         2 => (name(), 0..3i32, prop::option::of(ids())).prop_map(|(name, index, replicas)| {
             Event::Reassign { name, index, replicas }
         }),
@@ -389,10 +398,6 @@ fn event() -> impl Strategy<Value = Event> {
             Event::CommitManifest { name, index, uploaded, expired }
         }),
         1 => Just(Event::CompleteRemoteDeletion),
-        1 => (0..6i16, 0..3usize).prop_map(|(level, update)| Event::Level {
-            level,
-            update: [UpdateType::Upgrade, UpdateType::SafeDowngrade, UpdateType::UnsafeDowngrade][update],
-        }),
         1 => Just(Event::ProducerIds),
     ]
 }
@@ -469,9 +474,10 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
                 .run(|c| c.replication().alter_partitions(leader, epoch, vec![request]))
                 .unwrap();
         }
-        Event::Elect { election } => {
-            cluster.run(|controller| controller.replication().elect_leaders(election, None));
+        Event::ElectPreferred => {
+            cluster.run(|controller| controller.replication().elect_preferred_leaders(None));
         }
+        Event::ElectUnclean => drop(cluster.elect_unclean(None)),
         Event::Reassign { name, index, replicas } => {
             let request = Reassignment { topic: name, index, replicas };
             cluster.run(|controller| {
@@ -492,7 +498,7 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
             });
         }
         Event::Balance { is_requested } => {
-            let _ = cluster.run(|controller| controller.balancer().request_balance(is_requested));
+            cluster.run(|controller| controller.balancer().request_balance(is_requested));
             cluster.run(|controller| controller.balancer().advance_balance(&Loads::default(), 2));
         }
         Event::RestorePreferredLeaders { percentage } => {
@@ -503,12 +509,6 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
             // Fails if the lease is held or the restart check does not pass.
             let _ = cluster
                 .run(|controller| controller.disruptions().acquire_lease(lease, is_expired, &[]));
-        }
-        Event::Level { level, update } => {
-            let name = METADATA_VERSION.to_owned();
-            let update = FeatureUpdate { name, level, update };
-            // Fails if the direction is wrong or state would be lost.
-            let _ = cluster.run(|controller| update_features(controller.image, &[update], false));
         }
         Event::CommitManifest { name, index, uploaded, expired } => {
             let Some(topic) = cluster.image.topic(&name) else { return };
@@ -545,8 +545,6 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
 
 /// Checks the invariants between the images before and after one event.
 fn check_transitions(before: &Image, after: &Image, may_add_to_isr: bool) {
-    let is_tiered = after.topics().any(|topic| !topic.manifest_pointers.is_empty());
-    assert!(!is_tiered || after.metadata_version() >= 3, "manifest pointers need metadata level 3");
     for deleted in before.topics().filter(|topic| after.topic_by_id(topic.id).is_none()) {
         let has_pending_deletion = after.pending_remote_deletions().any(|id| id == deleted.id);
         assert_eq!(
@@ -607,7 +605,7 @@ proptest! {
             let before = cluster.image.clone();
             let may_add_to_isr = matches!(
                 event,
-                Event::Propose { .. } | Event::Elect { election: ElectionType::Unclean }
+                Event::Propose { .. } | Event::ElectUnclean
             );
             apply_event(&mut cluster, event, random_bits);
             check_transitions(&before, &cluster.image, may_add_to_isr);

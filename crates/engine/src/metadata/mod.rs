@@ -51,13 +51,9 @@ pub use configs::{
 };
 pub use controller::Controller;
 pub use decision::Decision;
-pub use feature_updates::{
-    FeatureProblem, FeatureUpdate, UpdateFeaturesError, UpdateType, update_features,
-};
+pub use feature_updates::{FeatureProblem, FeatureUpdate, UpdateFeaturesError, update_features};
 pub use features::{
-    FEATURES, Feature, GROUP_VERSION, LEVEL_JOURNAL, LEVEL_MIRRORS, LEVEL_PROTECTION, LevelTooLow,
-    METADATA_VERSION, SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION, SupportedFeature,
-    TRANSACTION_VERSION,
+    FEATURES, Feature, METADATA_VERSION, SupportedFeature, migration_records, outdated_features,
 };
 pub use image::{
     Adoption, Broker, BrokerLoad, CommonEnd, Degradation, Deletion, Drain, FormerMirror,
@@ -74,8 +70,8 @@ pub use internal::{
     internal_topics_need_replicas, is_internal, new_internal_topic,
 };
 pub use maintenance::{
-    AcquireLeaseError, DisruptionControl, DrainBlocker, DrainBrokerError, DrainControl,
-    DrainProgress, LeaseClock, NotHeld, RestartCheck, RestartImpact, Voter,
+    AcquireLeaseError, DisruptionControl, DrainBlocker, DrainControl, DrainProgress, LeaseClock,
+    NotHeld, RestartCheck, RestartImpact, Voter,
 };
 pub use mirrors::{
     AclSync, AlterMirror, CheckedEpoch, GroupSync, LogBounds, MirrorAcls, MirrorControl,
@@ -86,11 +82,10 @@ pub use names::{TopicNameError, check_topic_name, topic_names_collide};
 pub use ownership::{Refusal, SettingsGuard, alter_owners};
 pub use partitions::{
     AlterPartition, AlterPartitionError, AlterPartitionReply, CommitTier, CommitTierError,
-    ElectLeaderError, ElectLeadersReply, ElectionType, Handover, HandoverAttempt, LogReport,
-    LogReports, LogSummary, PartitionChangeCounts, PartitionHealth, PendingIsrRemoval,
-    ReassignError, ReassignReply, Reassignment, RecoveryOutcome, ReplicationControl,
-    UncleanElectionReply, UncleanRecovery, commit_tier, complete_remote_deletion,
-    use_of_topic_objects,
+    ElectLeaderError, ElectLeadersReply, Handover, HandoverAttempt, LogReport, LogReports,
+    LogSummary, PartitionChangeCounts, PartitionHealth, PendingIsrRemoval, ReassignError,
+    ReassignReply, Reassignment, RecoveryOutcome, ReplicationControl, UncleanElectionReply,
+    UncleanRecovery, commit_tier, complete_remote_deletion, use_of_topic_objects,
 };
 pub use record::{Record, Resource, ResourceError, Subject};
 pub use security::{

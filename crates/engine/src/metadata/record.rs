@@ -12,14 +12,9 @@ use crate::ids::{BrokerId, TopicId};
 use crate::security::SecurityRecord;
 use crate::tier::ManifestPointer;
 
-use super::features::{
-    LEVEL_ADDED_RESOURCES, LEVEL_DEGRADED_BROKERS, LEVEL_HAZARDS, LEVEL_INITIAL, LEVEL_INTENT,
-    LEVEL_MAINTENANCE, LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LEVEL_PROTECTION, LEVEL_SECURITY,
-    LEVEL_TIERED_STORAGE, LEVEL_UNCLEAN_RECOVERY,
-};
 use super::image::{
-    Broker, Degradation, Drain, FormerMirror, Lease, LinkHistory, Mirror, MirrorHistory,
-    MirrorLink, NameHistory, Partition, ProducerIdJump,
+    Broker, Degradation, Drain, FormerMirror, Lease, Mirror, MirrorLink, NameHistory, Partition,
+    ProducerIdJump,
 };
 use super::incarnation::ClusterIncarnation;
 
@@ -222,51 +217,6 @@ pub enum Subject {
 }
 
 impl Record {
-    /// Returns the lowest level of [`METADATA_VERSION`](super::METADATA_VERSION) at which the
-    /// record may be written.
-    pub fn level(&self) -> i16 {
-        match self {
-            Self::ManifestPointer { .. }
-            | Self::PendingRemoteDeletion { .. }
-            | Self::ClusterIncarnation { .. } => LEVEL_TIERED_STORAGE,
-            Self::Security(_) => LEVEL_SECURITY,
-            Self::Degraded { .. } => LEVEL_DEGRADED_BROKERS,
-            Self::Scaling { .. } => LEVEL_INTENT,
-            Self::Owner { ownership: Some(it), .. } if it.memory.is_some() => LEVEL_INTENT,
-            Self::RenameTopic { .. } | Self::Owner { .. } => LEVEL_PROTECTION,
-            Self::Mirror { mirror: Some(it), .. } if !it.spec.accepted.is_empty() => LEVEL_HAZARDS,
-            Self::FormerMirror { .. } => LEVEL_MIRROR_HISTORY,
-            Self::Mirror { mirror: Some(mirror), .. }
-                if mirror.history != MirrorHistory::default() =>
-            {
-                LEVEL_MIRROR_HISTORY
-            }
-            Self::MirrorLink { link: Some(link), .. } if link.history != LinkHistory::default() => {
-                LEVEL_MIRROR_HISTORY
-            }
-            Self::Mirror { .. } | Self::MirrorLink { .. } | Self::ProducerIdJump(_) => {
-                LEVEL_MIRRORS
-            }
-            Self::Config { resource, .. } => resource.level(),
-            Self::Partition { partition, .. } if partition.has_recovery_state() => {
-                LEVEL_UNCLEAN_RECOVERY
-            }
-            Self::Drain { .. } | Self::Balance { .. } => LEVEL_MAINTENANCE,
-            Self::Cluster { .. }
-            | Self::Feature { .. }
-            | Self::RegisterBroker { .. }
-            | Self::ChangeBroker { .. }
-            | Self::UnregisterBroker { .. }
-            | Self::Lease { .. }
-            | Self::BrokerEpochs { .. }
-            | Self::Topic { .. }
-            | Self::Partition { .. }
-            | Self::RemoveTopic { .. }
-            | Self::ClaimTopic { .. }
-            | Self::ProducerIds { .. } => LEVEL_INITIAL,
-        }
-    }
-
     /// Returns the part of the metadata that the record changes, or `None` if the change concerns
     /// only the brokers themselves.
     pub fn subject(&self) -> Option<Subject> {
@@ -373,14 +323,6 @@ impl Resource {
             Self::Broker(_) | Self::AllBrokers => Self::BROKER,
             Self::Group(_) | Self::GroupAuthors(_) => Self::GROUP,
             Self::ClientMetrics(_) => Self::CLIENT_METRICS,
-        }
-    }
-
-    /// Returns the metadata level that the resource's settings require.
-    pub(super) fn level(&self) -> i16 {
-        match self {
-            Self::Topic(_) | Self::Broker(_) | Self::AllBrokers | Self::Group(_) => LEVEL_INITIAL,
-            Self::ClientMetrics(_) | Self::GroupAuthors(_) => LEVEL_ADDED_RESOURCES,
         }
     }
 

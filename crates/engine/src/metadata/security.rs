@@ -7,10 +7,9 @@ use wire::acl::{Acl, AclFilter, CLUSTER_NAME, PatternType, ResourceType};
 use wire::ownership::{Actor, Change, Object, ObjectKind};
 
 use super::decision::Decision;
-use super::features::LEVEL_SECURITY;
 use super::image::Image;
 use super::ownership::revoked_orphans;
-use super::{LevelTooLow, Record, Refusal};
+use super::{Record, Refusal};
 use crate::security::{
     Credential, CredentialKey, Entity, QuotaKind, Rate, SecurityRecord, parse_network,
 };
@@ -29,9 +28,6 @@ pub const NAME_BYTES_MAX: usize = 1024;
 /// The reason a change was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityError {
-    /// The finalized metadata level does not support security records.
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
     /// A resource declares the user.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -207,7 +203,7 @@ impl<'a> SecurityControl<'a> {
         decision.unless_validate_only(validate_only)
     }
 
-    /// Checks the metadata level and the request size, and calls `decide` for each item of a
+    /// Checks the request size, and calls `decide` for each item of a
     /// request. Returns the records that the calls added, and one result per item.
     fn process_items<I, T>(
         &self,
@@ -216,7 +212,6 @@ impl<'a> SecurityControl<'a> {
     ) -> Decision<SecurityResults<T>> {
         let (count, mut records) = (items.len(), Vec::new());
         let results = items.into_iter().map(|item| {
-            self.image.require_level(LEVEL_SECURITY)?;
             check_limit(count, MAX_CHANGES_PER_REQUEST, "changes per request")?;
             let before = records.len();
             let result = decide(item, &mut records);
@@ -287,12 +282,11 @@ fn check_limit(count: usize, limit: usize, subject: &'static str) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{Controller, METADATA_VERSION};
+    use crate::metadata::Controller;
 
-    fn at_level<T>(level: i16, decide: impl FnOnce(&Controller<'_>) -> T) -> T {
-        let image =
-            Image::from_records(&[Record::Feature { name: METADATA_VERSION.into(), level }]);
-        decide(&Controller::new(&image, &config::Settings::resolve(BTreeMap::new()).unwrap()))
+    fn in_empty_cluster<T>(decide: impl FnOnce(&Controller<'_>) -> T) -> T {
+        let settings = config::Settings::resolve(BTreeMap::new()).unwrap();
+        decide(&Controller::new(&Image::default(), &settings))
     }
 
     fn acl(texts: [&str; 3]) -> Option<Acl> {
@@ -304,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn records_need_level_4_and_survive_a_snapshot() {
+    fn records_survive_a_snapshot() {
         let decide = |it: &Controller<'_>| {
             let credential = Credential {
                 salt: vec![1],
@@ -321,8 +315,7 @@ mod tests {
             ]
             .concat()
         };
-        assert_eq!(at_level(3, decide), []);
-        let records = at_level(4, decide);
+        let records = in_empty_cluster(decide);
         assert_eq!((records.len(), &Image::from_records(&records).to_records()), (3, &records));
         for record in records {
             let mut bytes = Vec::new();
@@ -334,7 +327,7 @@ mod tests {
 
     #[test]
     fn invalid_changes_are_refused() {
-        at_level(4, |it| {
+        in_empty_cluster(|it| {
             for decision in [
                 it.security().create_acls(vec![
                     None,

@@ -90,14 +90,3 @@ pub fn declared_topics(image: &Image, group: &str) -> BTreeSet<TopicId> {
         overrides.get(wire::queue::TOPICS_SETTING).into_iter().flat_map(|list| list.split(','));
     names.filter_map(|name| Some(image.topic(name.trim())?.id)).collect()
 }
-
-/// Fails unless the cluster has enabled share groups.
-pub fn check_enabled(image: &Image) -> Result<(), ShareError> {
-    image.feature(crate::metadata::SHARE_VERSION).map(drop).ok_or_else(|| {
-        ShareError::new(
-            ErrorCode::UnsupportedVersion,
-            "share groups require share.version 1 or later; hint: upgrade all brokers, then run \
-             `klamm cluster finalize`",
-        )
-    })
-}

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use config::{Properties, Settings};
 use engine::metadata::{
-    AlterPartition, Controller, Decision, ElectionType, Heartbeat, Image, NewTopic, Predecessor,
-    Reassignment, Record, Registration,
+    AlterPartition, Controller, Decision, Heartbeat, Image, NewTopic, Predecessor, Reassignment,
+    Record, Registration,
 };
 use engine::{BrokerId, Now, Offset};
 
@@ -249,7 +249,7 @@ impl Cluster {
             }
             Event::Flush(node_index) => self.nodes[node_index].disk.flush(),
             Event::ElectPreferred => {
-                self.decide(|c| c.replication().elect_leaders(ElectionType::Preferred, None));
+                self.decide(|c| c.replication().elect_preferred_leaders(None));
             }
             Event::Reassign(node_index, to, len) => {
                 let ids = (0..2 + len).map(|step| (node_index + step * to) % 4);

@@ -123,9 +123,6 @@ impl Call<'_> {
             let normalize = body.take("normalize", Kind::InvalidCompatibility)?;
             let validate_new_schemas =
                 body.take("validateNewSchemas", Kind::InvalidCompatibility)?;
-            if validate_new_schemas.is_some() {
-                self.require_level_2("validateNewSchemas")?;
-            }
             body.reject_unsupported(|_| true, Kind::NotPermitted)?;
             self.store(
                 name,
@@ -267,7 +264,6 @@ impl Call<'_> {
         if settings != before {
             // A declaration needs a version, so their number is bounded.
             if before == Settings::default() && settings.declared_version.is_none() {
-                self.require_contexts(subject)?;
                 self.check_capacity(subject)?;
             }
             self.records.push(if settings == Settings::default() {

@@ -266,13 +266,12 @@ fn name(version: &Value) -> String {
 }
 
 /// Tries the import on an empty registry in memory. Removes the versions that it refuses, and returns the reasons.
-pub fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String> {
+pub fn remove_unsupported(contents: &mut Contents) -> Vec<String> {
     let context = Context {
         allows: &|_, _| true,
         guards: &Vec::new,
         bytes_max: usize::MAX,
         restores: 0,
-        feature_level,
         cluster_id: "",
     };
     let (mut state, mut reasons) = (State::default(), Vec::new());
@@ -292,7 +291,7 @@ pub fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<St
     });
     let subjects = contents.versions.iter().map(|(it, _)| text(&it["subject"]));
     let retained: BTreeSet<&str> = subjects.flat_map(|it| [it, split_subject(it).0]).collect();
-    let is_context = |name: &str| feature_level >= 2 && split_subject(name).1.is_empty();
+    let is_context = |name: &str| split_subject(name).1.is_empty();
     contents.configs.retain(|(name, _)| {
         name.as_deref().is_none_or(|it| retained.contains(it) || is_context(it))
     });
@@ -418,7 +417,6 @@ fn text(value: &Value) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::FEATURE_LEVEL_MAX;
     use super::*;
 
     #[test]
@@ -432,7 +430,7 @@ mod tests {
         let versions = vec![version(2, json!({"properties": {"a": "1"}})), version(1, Value::Null)];
         let configs = vec![(Some(":.empty:".to_owned()), json!({}))];
         let mut contents = Contents { versions, configs, ..Contents::default() };
-        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX), [""; 0]);
+        assert_eq!(remove_unsupported(&mut contents), [""; 0]);
         assert_eq!(contents.configs.len(), 1);
     }
 
@@ -458,7 +456,7 @@ mod tests {
         let configs = [None, Some("good"), Some("user"), Some(":.c:")]
             .map(|it| (it.map(str::to_owned), json!({})));
         let mut contents = Contents { versions, configs: configs.into(), ..Contents::default() };
-        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX).len(), 3);
+        assert_eq!(remove_unsupported(&mut contents).len(), 3);
         let retained: Vec<_> =
             contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
         assert_eq!((retained, contents.configs.len()), (vec![":.c:s", "good", ":.c:user"], 3));

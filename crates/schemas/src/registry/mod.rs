@@ -27,10 +27,6 @@ pub use self::request::{Request, Response};
 pub use self::state::{Record, Reference, State};
 pub use self::subject::{SUBJECT_SUFFIXES, split_subject, topic_of_subject};
 
-/// The highest level of `klamm.schema.version`. Level 2 adds metadata, rules, `validateNewSchemas`
-/// and contexts.
-pub const FEATURE_LEVEL_MAX: i16 = 2;
-
 type Result<T = Value> = std::result::Result<T, ApiError>;
 
 /// The operation that a request performs on a subject, or on the whole registry.
@@ -58,8 +54,6 @@ pub struct Context<'a> {
     pub bytes_max: usize,
     /// How many times the cluster was restored from object storage, or its quorum recovered.
     pub restores: u64,
-    /// The finalized level of `klamm.schema.version`.
-    pub feature_level: i16,
     /// The id of the Kafka cluster.
     pub cluster_id: &'a str,
 }
@@ -200,20 +194,5 @@ impl Call<'_> {
             Action::Configure => error.hint("grant AlterConfigs"),
             Action::Write | Action::Delete => error,
         })
-    }
-
-    fn require_level_2(&self, feature: &str) -> Result<()> {
-        if self.context.feature_level >= 2 {
-            return Ok(());
-        }
-        Err(ApiError::not_permitted(format!("{feature} requires klamm.schema.version 2"))
-            .hint("run `klamm cluster finalize`"))
-    }
-
-    fn require_contexts(&self, subject: &str) -> Result<()> {
-        match subject::context_of(subject) {
-            "" => Ok(()),
-            _ => self.require_level_2("A context"),
-        }
     }
 }

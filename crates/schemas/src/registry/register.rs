@@ -148,10 +148,6 @@ impl Call<'_> {
             self.check_guards(subject)?;
         }
         self.check_capacity(subject)?;
-        self.require_contexts(subject)?;
-        if !candidate.definition.contract.is_empty() {
-            self.require_level_2("A schema with metadata or a ruleSet")?;
-        }
         let versions: Vec<_> = self.state.versions_of(subject, true).collect();
         let next = versions
             .last()

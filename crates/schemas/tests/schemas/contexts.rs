@@ -107,12 +107,3 @@ fn a_reference_is_relative_to_its_context() {
     assert_ne!(named["guid"], default["guid"]);
     registry.expect("POST /subjects/:.a:u", &referrer(":.a:s"), 4);
 }
-
-#[test]
-fn contexts_require_feature_level_2() {
-    let mut registry = Registry::default();
-    registry.is_before_finalization = true;
-    registry.expect("POST /subjects/:.a:s/versions", &avro(""), 42205);
-    registry.expect("PUT /config/:.a:", &json!({"compatibility": "NONE"}), 42205);
-    registry.expect("POST /subjects/:.:s/versions", &avro(""), 1);
-}

@@ -32,16 +32,6 @@ fn metadata_and_rules_are_stored_inherited_and_part_of_the_identity() {
 }
 
 #[test]
-fn metadata_and_validate_new_schemas_require_feature_level_2() {
-    let mut registry = Registry::default();
-    registry.is_before_finalization = true;
-    let metadata = json!({"schema": "\"int\"", "metadata": {"properties": {"a": "b"}}});
-    assert_contains(&registry.send(REGISTER, &metadata).to_string(), "klamm cluster finalize");
-    registry.expect("PUT /config", &json!({"validateNewSchemas": false}), 42205);
-    registry.expect(REGISTER, &json!({"schema": "\"int\"", "metadata": {}}), 1);
-}
-
-#[test]
 fn legacy_avro_is_accepted_only_on_import_or_on_request() {
     let hyphen = r#"{"type":"record","name":"db-1.Value","fields":[{"name":"next","type":["null","Value"]}]}"#;
     for (text, reason) in [

@@ -14,7 +14,6 @@ pub(crate) struct Registry {
     pub(crate) state: State,
     restores: u64,
     pub(crate) guards: Vec<Rule>,
-    pub(crate) is_before_finalization: bool,
     /// If set, the client may only read, and register and delete subjects with this prefix.
     pub(crate) producer_of: Option<&'static str>,
 }
@@ -33,7 +32,6 @@ impl Registry {
             guards: &|| self.guards.clone(),
             bytes_max: 20_000,
             restores: self.restores,
-            feature_level: if self.is_before_finalization { 1 } else { 2 },
             cluster_id: "cluster",
         };
         let decision = decide(&self.state, &context, &request);

@@ -2,15 +2,13 @@
 //! that gets a response even at an unknown version ([`unsupported`], KIP-511).
 
 use broker_base::net::Reply;
-use engine::metadata::{FEATURES, Feature};
+use engine::metadata::{FEATURES, Image};
 use wire::api_versions::response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use wire::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
 use super::super::{SERVED, advertised, encode, error_number};
 
-/// The first version whose clients can parse a feature with minimum level 0 (KAFKA-17011).
-const LEVEL_ZERO_SINCE: i16 = 4;
 /// The maximum length of the client software name and version stored per connection.
 const SOFTWARE_BYTES_MAX: usize = 255;
 
@@ -39,12 +37,10 @@ pub(crate) async fn handle(
         return error_response(ErrorCode::RebootstrapRequired);
     }
     let state = ctx.state();
-    let finalized: Vec<(&str, i16)> = state.image.features().collect();
-    let (supported_features, finalized_features) = features(FEATURES, &finalized, ctx.version);
     ApiVersionsResponse {
         api_keys: public_keys(state.image.subscriptions().next().is_some()),
-        supported_features,
-        finalized_features,
+        supported_features: supported_features(),
+        finalized_features: finalized_features(&state.image),
         // The metadata version serves as the epoch. Clients keep the features with the highest
         // epoch.
         finalized_features_epoch: i64::try_from(state.version).unwrap_or(i64::MAX),
@@ -90,31 +86,29 @@ fn is_software_name(name: &str) -> bool {
         && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(byte))
 }
 
-fn features(
-    supported_features: &[Feature],
-    finalized: &[(&str, i16)],
-    version: i16,
-) -> (Vec<SupportedFeatureKey>, Vec<FinalizedFeatureKey>) {
-    let is_listed = |feature: &&Feature| version >= LEVEL_ZERO_SINCE || *feature.levels.start() > 0;
-    let supported =
-        supported_features.iter().filter(is_listed).map(|feature| SupportedFeatureKey {
-            name: Str::from(feature.name),
-            min_version: *feature.levels.start(),
-            max_version: *feature.levels.end(),
-            ..Default::default()
-        });
-    let finalized = finalized.iter().map(|(name, level)| FinalizedFeatureKey {
-        name: Str::from(*name),
-        max_version_level: *level,
-        min_version_level: *level,
+fn supported_features() -> Vec<SupportedFeatureKey> {
+    let supported = FEATURES.iter().map(|feature| SupportedFeatureKey {
+        name: Str::from(feature.name),
+        min_version: *feature.levels.start(),
+        max_version: *feature.levels.end(),
         ..Default::default()
     });
-    (supported.collect(), finalized.collect())
+    supported.collect()
+}
+
+fn finalized_features(image: &Image) -> Vec<FinalizedFeatureKey> {
+    let finalized = image.features().map(|(name, level)| FinalizedFeatureKey {
+        name: Str::from(name),
+        max_version_level: level,
+        min_version_level: level,
+        ..Default::default()
+    });
+    finalized.collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Feature, features, is_software_name, public_keys};
+    use super::{is_software_name, public_keys};
 
     #[test]
     fn software_names_are_validated_as_in_kafka() {
@@ -124,18 +118,6 @@ mod tests {
         for bad in ["", "-a", "a.", "a b", "a_b", "ä", "a\n"] {
             assert!(!is_software_name(bad), "{bad:?}");
         }
-    }
-
-    #[test]
-    fn feature_with_level_zero_is_listed_from_version_4() {
-        let known =
-            [Feature { name: "zero", levels: 0..=2 }, Feature { name: "one", levels: 1..=3 }];
-        let names = |version| -> Vec<String> {
-            let (supported, _) = features(&known, &[], version);
-            supported.iter().map(|feature| feature.name.to_string()).collect()
-        };
-        assert_eq!(names(3), ["one"]);
-        assert_eq!(names(4), ["zero", "one"]);
     }
 
     #[test]

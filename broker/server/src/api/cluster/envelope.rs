@@ -13,11 +13,8 @@ pub(crate) async fn handle(ctx: RequestContext, request: EnvelopeRequest) -> Env
     if !ctx.node().leadership().is_active {
         return forward::error_response(ErrorCode::NotController);
     }
-    let identity = match request.request_principal.as_ref().map(Identity::decode) {
-        Some(Some(identity)) => identity,
-        Some(None) => return forward::error_response(ErrorCode::PrincipalDeserializationFailure),
-        // Older brokers that predate authorization send no principal.
-        None => ctx.context.session.identity(),
+    let Some(identity) = request.request_principal.as_ref().and_then(Identity::decode) else {
+        return forward::error_response(ErrorCode::PrincipalDeserializationFailure);
     };
     let context = ctx.context.on_behalf_of(identity, &request.client_host_address);
     match start(&context, BytesMut::from(&*request.request_data)).await {

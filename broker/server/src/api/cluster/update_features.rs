@@ -2,10 +2,10 @@
 //! updates are applied or none.
 
 use broker_base::errors::KafkaCode;
-use engine::metadata::{FeatureUpdate, UpdateType, update_features};
+use engine::metadata::{FeatureUpdate, update_features};
 use wire::update_features::request::FeatureUpdateKey;
 use wire::update_features::response::UpdatableFeatureResult;
-use wire::{ErrorCode, Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use wire::{ErrorCode, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::super::context::RequestContext;
 use super::super::{error_message, error_number};
@@ -15,6 +15,10 @@ use super::super::{error_message, error_number};
 const TYPES_SINCE: i16 = 1;
 /// The first version without per-feature results.
 const NO_RESULTS_SINCE: i16 = 2;
+
+const UPGRADE: i8 = 1;
+const SAFE_DOWNGRADE: i8 = 2;
+const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub(crate) async fn handle(
     ctx: RequestContext,
@@ -27,12 +31,12 @@ pub(crate) async fn handle(
     };
     let mut updates = Vec::new();
     for requested in &request.feature_updates {
-        let Some(update) = update_type(requested, ctx.version) else {
+        let Some(is_downgrade) = is_downgrade(requested, ctx.version) else {
             let reason = format!("unknown upgrade type {}", requested.upgrade_type);
             return error_response(ErrorCode::InvalidUpdateVersion, &reason);
         };
         let (name, level) = (requested.feature.to_string(), requested.max_version_level);
-        updates.push(FeatureUpdate { name, level, update });
+        updates.push(FeatureUpdate { name, level, is_downgrade });
     }
     let validate_only = request.validate_only;
     let update = move |c: &engine::metadata::Controller<'_>| {
@@ -43,21 +47,26 @@ pub(crate) async fn handle(
         Ok(Err(error)) => return error_response(error.code(), &error),
         Err(error) => return error_response(error.code(), &error),
     }
-    let results = request.feature_updates.into_iter().filter(|_| ctx.version < NO_RESULTS_SINCE);
-    let results = results.map(|requested| UpdatableFeatureResult {
+    if ctx.version >= NO_RESULTS_SINCE {
+        return UpdateFeaturesResponse { error_message: None, ..Default::default() };
+    }
+    let results = request.feature_updates.into_iter().map(|requested| UpdatableFeatureResult {
         feature: requested.feature,
         error_message: None,
         ..Default::default()
     });
     let results = results.collect();
-    UpdateFeaturesResponse { error_message: None::<Str>, results, ..Default::default() }
+    UpdateFeaturesResponse { error_message: None, results, ..Default::default() }
 }
 
-fn update_type(requested: &FeatureUpdateKey, version: i16) -> Option<UpdateType> {
-    match (version < TYPES_SINCE, requested.allow_downgrade, requested.upgrade_type) {
-        (true, false, _) | (false, _, 1) => Some(UpdateType::Upgrade),
-        (true, true, _) | (false, _, 2) => Some(UpdateType::SafeDowngrade),
-        (false, _, 3) => Some(UpdateType::UnsafeDowngrade),
-        (false, _, _) => None,
+/// Returns `None` for an unknown upgrade type.
+fn is_downgrade(requested: &FeatureUpdateKey, version: i16) -> Option<bool> {
+    if version < TYPES_SINCE {
+        return Some(requested.allow_downgrade);
+    }
+    match requested.upgrade_type {
+        UPGRADE => Some(false),
+        SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => Some(true),
+        _ => None,
     }
 }

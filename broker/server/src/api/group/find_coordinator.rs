@@ -66,16 +66,7 @@ fn to_coordinator(key: Str, result: FindResult) -> Coordinator {
 async fn find(ctx: &RequestContext, key_type: i8, key: &str) -> FindResult {
     match key_type {
         GROUP => find_leader(ctx, CONSUMER_OFFSETS, key).await,
-        TRANSACTION if ctx.state().image.has_transactions() => {
-            find_leader(ctx, TRANSACTION_STATE, key).await
-        }
-        // Not retriable, so that a producer fails at once.
-        TRANSACTION => Err((
-            ErrorCode::UnsupportedVersion,
-            "transactions require transaction.version 1 or later; hint: upgrade all brokers, then \
-             run `klamm cluster finalize`"
-                .to_owned(),
-        )),
+        TRANSACTION => find_leader(ctx, TRANSACTION_STATE, key).await,
         other => {
             Err((ErrorCode::InvalidRequest, format!("unsupported coordinator key type {other}")))
         }

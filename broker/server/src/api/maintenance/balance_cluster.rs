@@ -38,10 +38,8 @@ pub(crate) async fn handle(
     };
     if let Some(should_run) = should_run {
         let request = move |c: &Controller<'_>| c.balancer().request_balance(should_run);
-        match ctx.controller().control.decide(request).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => return error_response(error.code(), &error),
-            Err(error) => return error_response(error.code(), &error),
+        if let Err(error) = ctx.controller().control.decide(request).await {
+            return error_response(error.code(), &error);
         }
     }
     let loads = measure_loads(ctx.controller(), &ctx.replicas().router).await;

@@ -3,7 +3,7 @@
 
 use broker_base::errors::KafkaCode;
 use engine::BrokerId;
-use engine::metadata::{Drain, DrainBrokerError};
+use engine::metadata::Drain;
 use wire::{DrainBrokerRequest, DrainBrokerResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
@@ -40,10 +40,9 @@ pub(crate) async fn handle(
     });
     match decision.await {
         Ok(Ok(())) => DrainBrokerResponse { error_message: None, ..Default::default() },
-        Ok(Err(DrainBrokerError::Unknown(unknown))) => {
+        Ok(Err(unknown)) => {
             error_response(unknown.code(), format!("broker {id} is not registered"))
         }
-        Ok(Err(error)) => error_response(error.code(), error.to_string()),
         Err(error) => error_response(error.code(), error.to_string()),
     }
 }

@@ -23,8 +23,7 @@ pub(crate) async fn handle(
         return failure(ErrorCode::InvalidRequest, &"invalid kind, owner or protection");
     };
     let results = match ctx.controller().control.decide(|it| alter_owners(it.image, claims)).await {
-        Ok(Ok(results)) => results,
-        Ok(Err(error)) => return failure(error.code(), &error),
+        Ok(results) => results,
         Err(error) => return failure(error.code(), &error),
     };
     let results = results.iter().map(|it| OwnerChangeResult {

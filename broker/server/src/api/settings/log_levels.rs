@@ -35,7 +35,7 @@ const BROKER_MODULES: [(&str, &[&str]); 7] = [
     ),
     (
         "broker_cluster::",
-        &["controller", "controller_client", "node", "peer_connections", "quorum"],
+        &["controller", "controller_client", "migration", "node", "peer_connections", "quorum"],
     ),
     ("broker_replicas::", &["log_manager", "partition", "replica_manager", "router"]),
     ("broker_transfer::", &["log_reader", "readiness", "replication", "staging", "watchdog"]),

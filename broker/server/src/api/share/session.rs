@@ -10,9 +10,7 @@ use broker_coordinators::coordinator::SHARE_WRITE_TIMEOUT;
 use broker_coordinators::share::Stored;
 use broker_replicas::router::Router;
 use engine::group::ClusterView;
-use engine::share::{
-    Acknowledgements, Ending, PartitionKey, SessionKey, ShareError, check_enabled, check_id,
-};
+use engine::share::{Acknowledgements, Ending, PartitionKey, SessionKey, ShareError, check_id};
 use wire::acl::{Operation, ResourceType};
 use wire::{ErrorCode, Str};
 
@@ -72,7 +70,6 @@ pub(super) fn validate_and_authorize(
     member: Option<&Str>,
 ) -> Result<SessionKey, ShareError> {
     let [group, member] = [group, member].map(|it| it.map_or("", Str::as_str));
-    check_enabled(&ctx.state().image)?;
     if !ctx.allows(Operation::Read, ResourceType::Group, group) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }

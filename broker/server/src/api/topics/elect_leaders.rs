@@ -6,7 +6,7 @@
 
 use broker_base::errors::KafkaCode;
 use broker_cluster::controller::elect_unclean;
-use engine::metadata::{ElectLeaderError, ElectionType, Image, UncleanElectionReply};
+use engine::metadata::{ElectLeaderError, Image, RecoveryOutcome};
 use wire::elect_leaders::response::{PartitionResult, ReplicaElectionResult};
 use wire::private::PREVIEW_UNCLEAN_ELECTION;
 use wire::{ElectLeadersRequest, ElectLeadersResponse, ErrorCode, Str};
@@ -20,6 +20,8 @@ const ERROR_SINCE: i16 = 1;
 
 /// An error code and its message.
 type Outcome = (ErrorCode, String);
+/// The result for each partition. Only an unclean election has a [`RecoveryOutcome`].
+type Elections = Vec<((String, i32), Result<Option<RecoveryOutcome>, ElectLeaderError>)>;
 
 pub(crate) async fn handle(
     ctx: RequestContext,
@@ -65,12 +67,12 @@ async fn elect(
     ctx: &RequestContext,
     election_type: i8,
     requested: Option<Vec<(String, i32)>>,
-) -> Result<UncleanElectionReply, Outcome> {
+) -> Result<Elections, Outcome> {
     let decision = match election_type {
         0 => {
-            let elected = ctx.controller().decide_and_hand_over(move |c| {
-                c.replication().elect_leaders(ElectionType::Preferred, requested)
-            });
+            let elected = ctx
+                .controller()
+                .decide_and_hand_over(move |c| c.replication().elect_preferred_leaders(requested));
             elected.await.map(|results| {
                 let state = ctx.node().state();
                 let checked = results.into_iter().map(|((topic, index), result)| {
@@ -82,7 +84,14 @@ async fn elect(
         }
         1 | PREVIEW_UNCLEAN_ELECTION => {
             let validate_only = election_type == PREVIEW_UNCLEAN_ELECTION;
-            elect_unclean(ctx.controller(), &ctx.replicas().router, requested, validate_only).await
+            let elected =
+                elect_unclean(ctx.controller(), &ctx.replicas().router, requested, validate_only);
+            elected.await.map(|results| {
+                results
+                    .into_iter()
+                    .map(|(partition, result)| (partition, result.map(Some)))
+                    .collect()
+            })
         }
         other => {
             let reason = format!("unknown election type {other}");

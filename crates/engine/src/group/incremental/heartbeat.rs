@@ -18,7 +18,6 @@ use crate::Now;
 use crate::group::protocol::Group;
 use crate::group::protocol::StepContext;
 use crate::group::{GroupError, GroupType, Groups, StepOutput};
-use crate::metadata::{GROUP_VERSION, STREAMS_VERSION};
 
 /// The maximum number of partitions or tasks that a heartbeat may report as owned.
 const MAX_OWNED: usize = 200_000;
@@ -240,13 +239,6 @@ impl Groups {
         caller: &Caller,
     ) -> Result<(), HeartbeatError> {
         let name = fields.kind.name();
-        let feature =
-            if fields.kind == GroupType::Streams { STREAMS_VERSION } else { GROUP_VERSION };
-        if self.cluster.image().feature(feature).is_none() {
-            let message =
-                format!("the feature {feature} is disabled; hint: run `klamm cluster finalize`");
-            return Err(GroupError::UnsupportedVersion.with_message(message));
-        }
         if !list(&self.cluster.settings().groups.protocols).any(|it| it == name) {
             let message = format!("group.coordinator.rebalance.protocols does not include {name}");
             return Err(GroupError::UnsupportedVersion.with_message(message));

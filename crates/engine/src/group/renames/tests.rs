@@ -10,7 +10,7 @@ use super::super::{
     CommitRequest, EncodedRecord, GroupConfig, MemberRef, OffsetSelection, OffsetToCommit,
 };
 use super::*;
-use crate::metadata::{Controller, Disks, METADATA_VERSION, Record, TopicRef, Undelete};
+use crate::metadata::{Controller, Disks, Record, TopicRef, Undelete};
 use crate::{Now, Token, TopicId};
 
 const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
@@ -30,16 +30,14 @@ struct Model {
 impl Model {
     fn new() -> Self {
         let settings = [("klamm.deleted.topic.retention.ms".to_owned(), "1".to_owned())];
-        let mut model = Self {
+        Self {
             image: Image::default(),
             settings: Settings::resolve(settings.into()).unwrap(),
             groups: Groups::new(GroupConfig::default()),
             log: Vec::new(),
             expected: BTreeMap::new(),
             pending: None,
-        };
-        model.apply(&[Record::Feature { name: METADATA_VERSION.into(), level: 8 }]);
-        model
+        }
     }
 
     fn apply(&mut self, records: &[Record]) {

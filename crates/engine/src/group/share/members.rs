@@ -13,7 +13,7 @@ use super::records::ShareRecord;
 use super::{ShareGroup, ShareStep};
 use crate::Now;
 use crate::metadata::Image;
-use crate::share::{ID_BYTES_MAX, ShareError, check_enabled, check_id};
+use crate::share::{ID_BYTES_MAX, ShareError, check_id};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -75,7 +75,6 @@ impl ShareStep<'_> {
         client_host: &str,
         client_software: &str,
     ) -> Result<ShareGroupHeartbeatResponse, ShareError> {
-        check_enabled(self.cluster.image())?;
         check_id("group id", self.id)?;
         validate(request)?;
         self.admit(request)?;

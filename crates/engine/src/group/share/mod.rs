@@ -31,7 +31,7 @@ use super::{
 };
 use super::{GroupError, GroupState, ResetReply, ResetRequest, StepOutput};
 use crate::metadata::Image;
-use crate::share::{PartitionKey, ShareError, check_enabled, check_id};
+use crate::share::{PartitionKey, ShareError, check_id};
 use crate::{Now, TopicId};
 
 /// A placeholder time for operations that do not use it: replay and writing tombstones.
@@ -123,7 +123,6 @@ impl<'a> ShareStep<'a> {
     fn write(&mut self, records: Vec<ShareRecord>) -> Result<(), ShareError> {
         let added = records.iter().filter(|it| self.group.may_grow_from(it)).count();
         if added > 0 {
-            check_enabled(self.cluster.image())?;
             check_id("group id", self.id)?;
             if !self.may_grow {
                 let message = "the coordinator's memory for groups is exhausted";

@@ -161,13 +161,9 @@ impl ShareStep<'_> {
         &mut self,
         key: PartitionKey,
         version: i32,
-        mut snapshot: Snapshot,
+        snapshot: Snapshot,
     ) -> Result<(), ShareError> {
         let stored = self.group.partitions.get(&key);
-        // A leader of an older version sends no totals.
-        if let Some(stored) = stored.filter(|_| snapshot.totals == JobTotals::default()) {
-            snapshot.totals = stored.snapshot.totals;
-        }
         match stored.map(|it| (version.wrapping_sub(it.version), it.truncation_epoch)) {
             Some((0, _)) => Ok(()),
             // Keep the truncation epoch of the claim: the snapshot still describes the log as it

@@ -28,7 +28,7 @@ const TOPIC: i16 = 10_010;
 const PARTITION: i16 = 10_011;
 const RESET: i16 = 10_012;
 const VALUE_VERSION: i16 = 0;
-/// Stands for no truncation. Older versions read it as an epoch before all others, to the same effect.
+/// Stands for no truncation.
 const NO_EPOCH: LeaderEpoch = LeaderEpoch(-1);
 /// An upper bound for the average size of a tombstone in a large group, excluding the group ID.
 pub(super) const TOMBSTONE_BYTES: usize = 56;
@@ -146,7 +146,6 @@ fn write_partition(w: &mut Writer, stored: &StoredPartition) {
     w.i32(stored.version);
     w.i64(stored.written_at_ms);
     stored.snapshot.write_ranges(w);
-    // Older versions ignore what follows the fields that they know.
     w.i32(stored.truncation_epoch.unwrap_or(NO_EPOCH).0);
     stored.snapshot.totals.write(w);
     if let Some(start) = stored.imported_start {

@@ -6,7 +6,7 @@ use wire::{ShareGroupHeartbeatRequest, Uuid};
 use super::assignment::team_partitions;
 use super::*;
 use crate::group::Request;
-use crate::metadata::{Image, Partition, Record, SHARE_VERSION};
+use crate::metadata::{Image, Partition, Record};
 use crate::share::Snapshot;
 use crate::{BrokerId, LeaderEpoch};
 
@@ -14,10 +14,7 @@ const TOPIC: TopicId = Uuid([7; 16]);
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
 fn cluster(partitions: i32) -> Arc<dyn ClusterView> {
-    let mut image = Image::from_records(&[
-        Record::Feature { name: SHARE_VERSION.into(), level: 2 },
-        Record::Topic { id: TOPIC, name: "jobs".into() },
-    ]);
+    let mut image = Image::from_records(&[Record::Topic { id: TOPIC, name: "jobs".into() }]);
     for index in 0..partitions {
         let partition = Partition {
             leader: Some(BrokerId(index % 2)),

@@ -335,7 +335,7 @@ fn balancing_is_blocked_by_leases_drains_reassignments_and_lag() {
 fn balance_request_is_cleared_when_the_plan_is_empty() {
     let mut cluster = Cluster::with_brokers(2);
     create_assigned(&mut cluster, "t", "1/1");
-    cluster.run(|c| c.balancer().request_balance(true)).unwrap();
+    cluster.run(|c| c.balancer().request_balance(true));
     assert_eq!(balancer(&cluster).request_balance(true).records, []);
     assert!(cluster.run(|c| c.balancer().advance_balance(&Loads::default(), 2)).started > 0);
     cluster.catch_up();
@@ -440,17 +440,13 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
     cluster.run(|c| c.brokers().fence_broker(BrokerId(1), 1, false)).unwrap();
     in_sync(&mut cluster, 10);
     let rest = (1..10).map(|index| ("t".to_owned(), index)).collect();
-    cluster.run(|c| {
-        c.replication().elect_leaders(crate::metadata::ElectionType::Preferred, Some(rest))
-    });
+    cluster.run(|c| c.replication().elect_preferred_leaders(Some(rest)));
     assert_eq!(
         (leader_count(&cluster), cluster.run(|c| c.balancer().restore_preferred_leaders(10))),
         (9, 0)
     );
     assert_eq!(cluster.run(|c| c.balancer().restore_preferred_leaders(9)), 1);
-    let reply = cluster.run(|c| {
-        c.replication().elect_leaders(crate::metadata::ElectionType::Preferred, first_partition)
-    });
+    let reply = cluster.run(|c| c.replication().elect_preferred_leaders(first_partition));
     assert!(reply[0].1.is_err());
 }
 

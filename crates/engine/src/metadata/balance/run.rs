@@ -12,7 +12,6 @@ use crate::ids::{BrokerId, TopicId, TopicPartition};
 
 use super::super::capacity::{Capacities, FILL_MAX_PERCENT};
 use super::super::decision::Decision;
-use super::super::features::{LEVEL_MAINTENANCE, LevelTooLow};
 use super::super::image::{Drain, Image, Partition, Topic, broker_loads};
 use super::super::partitions::{
     PartitionChangeBuilder, accepts_leadership, begin_reassignment, candidates,
@@ -130,16 +129,13 @@ impl<'a> Balancer<'a> {
 
     /// Requests that the balancer run until the cluster is balanced, regardless of its settings, or
     /// cancels that request. Joining brokers then keep what they have.
-    pub fn request_balance(&self, is_requested: bool) -> Decision<Result<(), LevelTooLow>> {
+    pub fn request_balance(&self, is_requested: bool) -> Decision<()> {
         if self.image.is_balance_requested() == is_requested {
-            return Decision::reply_only(Ok(()));
-        }
-        if let Err(error) = self.image.require_level(LEVEL_MAINTENANCE) {
-            return Decision::reply_only(Err(error));
+            return Decision::reply_only(());
         }
         let records =
             if is_requested { vec![Record::Balance { is_requested }] } else { self.end_balance() };
-        Decision { records, reply: Ok(()) }
+        Decision { records, reply: () }
     }
 
     /// Starts the next round: up to `max_moves` moves or, if none are left, the leader changes. If

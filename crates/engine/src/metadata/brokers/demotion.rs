@@ -10,7 +10,6 @@
 use super::ClusterControl;
 use crate::ids::BrokerId;
 use crate::metadata::decision::Decision;
-use crate::metadata::features::LEVEL_DEGRADED_BROKERS;
 use crate::metadata::image::Degradation;
 use crate::metadata::record::Record;
 
@@ -26,8 +25,7 @@ pub struct DegradedBroker {
 }
 
 impl ClusterControl<'_> {
-    /// Marks exactly these brokers as degraded, and moves their leaderships. If the finalized level
-    /// has no record for the mark, it only moves the leaderships.
+    /// Marks exactly these brokers as degraded, and moves their leaderships.
     pub fn set_degraded(&self, degraded: &[DegradedBroker]) -> Decision<()> {
         let is_registered =
             |it: &&DegradedBroker| self.image.registered_broker(it.id, it.epoch).is_ok();
@@ -46,9 +44,6 @@ impl ClusterControl<'_> {
         }
         let mut image = self.image.clone();
         records.iter().for_each(|record| image.apply(record));
-        if self.image.require_level(LEVEL_DEGRADED_BROKERS).is_err() {
-            records.clear();
-        }
         records.extend(self.replication.at(&image).replace_degraded_leaders());
         Decision { records, reply: () }
     }

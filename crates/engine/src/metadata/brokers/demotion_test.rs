@@ -7,9 +7,7 @@ use wire::private::health::DegradedReason::{self, DiskStalled, Unreachable};
 use super::DegradedBroker;
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, registration};
-use crate::metadata::{
-    AlterPartitionError, Degradation, FeatureUpdate, METADATA_VERSION, UpdateType, update_features,
-};
+use crate::metadata::{AlterPartitionError, Degradation};
 
 fn cluster_with(partition: &str) -> Cluster {
     let mut cluster = Cluster::with_brokers(4).with_setting("min.insync.replicas", "2");
@@ -78,21 +76,5 @@ fn restart_ends_the_degradation() {
     cluster.run(|c| c.brokers().register_broker(registration(3, 1))).unwrap();
     assert_eq!(degraded_ids(&cluster), [3], "the same process has registered again");
     cluster.run(|c| c.brokers().register_broker(registration(3, 2))).unwrap();
-    assert_eq!(degraded_ids(&cluster), [0; 0]);
-}
-
-#[test]
-fn below_level_10_only_leaderships_move() {
-    let mut cluster = cluster_with("1/1,2,3/1,2,3");
-    degrade(&mut cluster, &[4], DiskStalled);
-    let downgrade = FeatureUpdate {
-        name: METADATA_VERSION.into(),
-        level: 9,
-        update: UpdateType::SafeDowngrade,
-    };
-    cluster.run(|c| update_features(c.image, &[downgrade], false)).unwrap();
-    assert_eq!(degraded_ids(&cluster), [0; 0]);
-    degrade(&mut cluster, &[1], DiskStalled);
-    assert_eq!(cluster.partition_state(), "2/1,2,3/1,2,3");
     assert_eq!(degraded_ids(&cluster), [0; 0]);
 }

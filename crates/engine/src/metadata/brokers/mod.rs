@@ -16,13 +16,13 @@ use std::sync::Arc;
 
 use wire::private::Scaling;
 
-use config::{Durability, Listener, Settings};
+use config::{Listener, Settings};
 
 use crate::ids::BrokerId;
 
 use super::decision::Decision;
 use super::features::{SupportedFeature, bootstrap_records, supports_level};
-use super::image::{Broker, Drain, Image, Partition, UnknownBroker, broker_loads};
+use super::image::{Broker, Drain, Image, UnknownBroker, broker_loads};
 use super::partitions::{ReplicationControl, is_live};
 use super::record::Record;
 use super::topic_settings::TopicSettings;
@@ -258,7 +258,7 @@ impl<'a> ClusterControl<'a> {
             |topic, partition, change| {
                 if logs_complete {
                     change.remove_from_isr(id)
-                } else if self.image.supports_unclean_recovery() && !is_verified_by_disk {
+                } else if !is_verified_by_disk {
                     let is_fsync =
                         partition.isr == [id] && self.topic_settings.is_fsync(topic, partition);
                     let change = change.restart_unverified(id, has_same_disk, is_fsync);
@@ -280,49 +280,6 @@ impl<'a> ClusterControl<'a> {
             records.push(Record::Drain { id, drain: None });
         }
         Decision { records, reply: Ok(epoch) }
-    }
-
-    /// Counts the partitions that a registering broker will keep leading although it may lack
-    /// committed records: its logs are not known to be complete, and it is the only ISR or ELR
-    /// member. The metadata records do not show these unclean elections. An `fsync` partition
-    /// counts only if the disk is new. With unclean recovery enabled, this returns 0 and the later
-    /// election is counted instead.
-    pub fn count_unclean_leaderships(&self, registration: &Registration) -> u64 {
-        let id = registration.id;
-        let existing = self.image.broker(id).map(|broker| &**broker);
-        let has_same_disk = registration.has_same_disk(existing);
-        let is_verified = existing.map_or(has_same_disk, |existing| {
-            let logs_complete = has_same_disk && existing.epoch == registration.previous_epoch;
-            // A retried registration was already counted.
-            logs_complete || existing.incarnation == registration.incarnation
-        });
-        if is_verified || self.image.supports_unclean_recovery() {
-            return 0;
-        }
-        let is_last_complete_replica = |partition: &Partition| {
-            let mut complete_replicas = partition.isr.iter().chain(&partition.elr);
-            // A broker with an empty disk can lead only if it is the sole replica.
-            let may_lead = has_same_disk || partition.replicas.len() == 1;
-            may_lead
-                && partition.isr.contains(&id)
-                && complete_replicas.all(|replica| *replica == id)
-        };
-        let mut count = 0;
-        for topic in self.image.topics() {
-            if !topic.partitions.iter().any(is_last_complete_replica) {
-                continue;
-            }
-            let config = self.topic_settings.of(topic);
-            let uses_fsync = |it: &Partition| {
-                has_same_disk && topic.durability(&config, it) == Durability::Fsync
-            };
-            let at_risk = topic
-                .partitions
-                .iter()
-                .filter(|it| is_last_complete_replica(it) && !uses_fsync(it));
-            count += at_risk.count() as u64;
-        }
-        count
     }
 
     /// Unregisters a broker that is permanently gone. Where no other replica has all committed
@@ -445,8 +402,7 @@ mod tests {
     /// Checks the partition's state after broker `id` registers again with its logs in the given
     /// condition.
     fn check_reregistration(before: &str, id: i32, condition: LogCondition, expected: &str) {
-        let mut cluster =
-            Cluster::with_brokers(3).with_setting("min.insync.replicas", "2").without_recovery();
+        let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
         cluster.set_partition(before);
         let previous_epoch = cluster.image.broker(BrokerId(id)).unwrap().epoch;
         let mut request = registration(id, 7);
@@ -487,58 +443,12 @@ mod tests {
     }
 
     #[test]
-    fn last_isr_member_stays_unless_its_disk_is_new() {
+    fn last_isr_member_needs_a_recovery_unless_its_log_is_known_to_be_complete() {
         check_reregistration("-/1,2,3/1", 1, LogCondition::Complete, "-/1,2,3/1");
-        check_reregistration("-/1,2,3/1", 1, LogCondition::Unverified, "-/1,2,3/1");
+        check_reregistration("-/1,2,3/1", 1, LogCondition::Unverified, "-/1,2,3/");
         check_reregistration("-/1,2,3/1", 1, LogCondition::NewDisk, "-/2,3,1/");
         check_reregistration("-/1/1", 1, LogCondition::Unverified, "-/1/1");
-        check_reregistration("-/1/1", 1, LogCondition::NewDisk, "-/1/1");
-    }
-
-    /// Registers a broker again, and returns how many partitions it then leads although it may lack
-    /// records.
-    fn register_and_count_unclean(cluster: &mut Cluster, request: &Registration) -> u64 {
-        let controller = Controller::new(&cluster.image, &cluster.settings);
-        let count = controller.brokers().count_unclean_leaderships(request);
-        cluster.run(|c| c.brokers().register_broker(request.clone())).unwrap();
-        let controller = Controller::new(&cluster.image, &cluster.settings);
-        assert_eq!(
-            controller.brokers().count_unclean_leaderships(request),
-            0,
-            "a retry is not counted again"
-        );
-        count
-    }
-
-    #[test]
-    fn leader_after_a_total_power_loss_counts_as_unclean() {
-        for (durability, logs_complete, expected) in
-            [("auto", false, 1), ("auto", true, 0), ("fsync", false, 0)]
-        {
-            let mut cluster = Cluster::with_brokers(3)
-                .with_setting("klamm.durability", durability)
-                .without_recovery();
-            cluster.set_partition("1/1,2,3/1,2,3");
-            let counts = [1, 2, 3].map(|id| {
-                let previous_epoch = if logs_complete { i64::from(id) } else { -1 };
-                register_and_count_unclean(
-                    &mut cluster,
-                    &Registration { previous_epoch, ..registration(id, 2) },
-                )
-            });
-            assert_eq!(counts, [0, 0, expected], "{durability}, whole: {logs_complete}");
-        }
-    }
-
-    #[test]
-    fn sole_replica_with_a_new_disk_counts_as_unclean() {
-        let same_disk = registration(1, 2);
-        let new_disk = Registration { directory: wire::Uuid([99; 16]), ..same_disk.clone() };
-        for (request, expected) in [(same_disk, 0), (new_disk, 1)] {
-            let mut cluster = Cluster::with_brokers(1).without_recovery();
-            cluster.set_partition("1/1/1");
-            assert_eq!(register_and_count_unclean(&mut cluster, &request), expected);
-        }
+        check_reregistration("-/1/1", 1, LogCondition::NewDisk, "-/1/");
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Tracks the *author* of a share group's dead-letter queue configs: the principal that set them.
 //! Brokers write to the dead-letter topic with that principal's permissions.
 //!
-//! A config has no author if the client that set it was not subject to ACLs, or if it was set
-//! before `klamm.metadata.version` level 5.
+//! A config has no author if the client that set it was not subject to ACLs, or if release 0.1.0
+//! stored it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,7 +12,6 @@ use config::Properties;
 
 use super::{AlterConfigsReply, ConfigControl, ConfigOperation, IncrementalAlterConfigs};
 use crate::metadata::decision::Decision;
-use crate::metadata::features::LEVEL_ADDED_RESOURCES;
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, Resource};
 
@@ -84,9 +83,6 @@ impl ConfigControl<'_> {
         author: Option<&Author>,
         authors_to_clear: Vec<(Resource, String)>,
     ) -> Decision<AlterConfigsReply> {
-        if self.image.require_level(LEVEL_ADDED_RESOURCES).is_err() {
-            return decision;
-        }
         let changed = decision.records.iter().filter_map(|record| match record {
             Record::Config { resource, key, value } => {
                 Some((resource.clone(), key.to_string(), author.filter(|_| value.is_some())))

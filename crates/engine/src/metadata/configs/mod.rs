@@ -18,9 +18,8 @@ use crate::ids::BrokerId;
 use crate::telemetry::{SUBSCRIPTIONS_MAX, Subscription, SubscriptionError};
 
 use super::decision::Decision;
-use super::features::{LevelTooLow, check_group_level};
 use super::image::Image;
-use super::ownership::{DELETION_PROTECTION, Refusal, SettingsGuard, check_protection_level};
+use super::ownership::{DELETION_PROTECTION, Refusal, SettingsGuard};
 use super::record::{Record, Resource};
 
 /// An AlterConfigs request for one resource, which replaces all of its overrides.
@@ -123,9 +122,6 @@ pub enum AlterConfigsError {
     /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The resource type requires a higher level of `klamm.metadata.version`.
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
 }
 
 /// One result per resource, in request order. A resource that is listed twice appears once.
@@ -245,7 +241,7 @@ impl<'a> ConfigControl<'a> {
             Resource::Broker(id) if self.image.broker(*id).is_none() => {
                 Err(AlterConfigsError::UnknownBroker { id: *id })
             }
-            _ => Ok(self.image.require_level(resource.level())?),
+            _ => Ok(()),
         }
     }
 
@@ -258,11 +254,9 @@ impl<'a> ConfigControl<'a> {
         match resource {
             Resource::Topic(_) => {
                 self.settings.validate_topic(overrides)?;
-                check_protection_level(self.image, overrides)?;
             }
             Resource::Group(_) | Resource::GroupAuthors(_) => {
                 self.settings.validate_group(overrides)?;
-                check_group_level(self.image, overrides)?;
             }
             Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {
@@ -370,7 +364,6 @@ fn replaced_overrides(
 
 #[cfg(test)]
 mod tests {
-    use crate::metadata::update_features;
     use expect_test::{Expect, expect};
 
     use super::{AlterConfigs, AlterConfigsReply, ConfigChange, ConfigOperation};
@@ -596,8 +589,7 @@ mod tests {
     }
 
     #[test]
-    fn subscriptions_are_limited_and_require_their_metadata_version() {
-        use crate::metadata::{FeatureUpdate, METADATA_VERSION, UpdateType};
+    fn subscriptions_are_limited() {
         let mut cluster = cluster();
         let request = |n: usize| AlterConfigs {
             resource: Resource::ClientMetrics(n.to_string().into()),
@@ -607,17 +599,6 @@ mod tests {
             cluster.run(|c| c.configs().alter_configs((0..101).map(request).collect(), false));
         assert_eq!(reply.iter().position(|it| it.1.is_err()), Some(100));
         assert_eq!(replace(&mut cluster, request(0).resource, &[("metrics", "a")])[0].1, Ok(()));
-
-        let name = METADATA_VERSION.to_owned();
-        let mut downgrade = |update| {
-            let update = [FeatureUpdate { name: name.clone(), level: 4, update }];
-            cluster.run(|c| update_features(c.image, &update, false))
-        };
-        assert!(downgrade(UpdateType::SafeDowngrade).is_err());
-        downgrade(UpdateType::UnsafeDowngrade).unwrap();
-        assert_eq!(cluster.image.subscriptions().count(), 0);
-        let reply = cluster.run(|c| c.configs().alter_configs(vec![request(0)], false));
-        assert!(matches!(reply[0].1, Err(super::AlterConfigsError::LevelTooLow(_))));
     }
 
     #[test]

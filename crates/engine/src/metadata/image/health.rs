@@ -6,7 +6,6 @@ use wire::private::health::DegradedReason;
 
 use super::{Broker, Image, Partition};
 use crate::ids::BrokerId;
-use crate::metadata::features::LEVEL_DEGRADED_BROKERS;
 
 /// The state of a degraded node. It ends when the node registers a new process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +39,9 @@ impl Image {
         self.degradations.iter().map(|(id, degradation)| (*id, *degradation))
     }
 
-    /// Whether there are several nodes, and all of them report their clocks.
+    /// Whether there are several nodes, whose clocks can be compared.
     pub fn compares_clocks(&self) -> bool {
-        self.brokers.len() > 1 && self.require_level(LEVEL_DEGRADED_BROKERS).is_ok()
+        self.brokers.len() > 1
     }
 
     /// Returns the live brokers, without the degraded ones that lead nothing. Clients send some

@@ -60,15 +60,13 @@ impl Image {
         self.scalings.iter().map(|(id, scaling)| (*id, *scaling))
     }
 
-    /// Returns the record that changes a broker's state, if the feature level has it.
+    /// Returns the record that changes a broker's state, unless it has that state.
     pub(in crate::metadata) fn scaling_record(
         &self,
         id: BrokerId,
         scaling: Option<Scaling>,
     ) -> Option<Record> {
-        let record = Record::Scaling { id, scaling };
-        (self.scaling(id) != scaling && self.require_level(record.level()).is_ok())
-            .then_some(record)
+        (self.scaling(id) != scaling).then_some(Record::Scaling { id, scaling })
     }
 
     /// Returns the broker's drain, if it has one.

@@ -1,5 +1,4 @@
-//! What mirrors remember for their successors and for repairs (ADR 0045). All of it is empty below
-//! [`LEVEL_MIRROR_HISTORY`].
+//! What mirrors remember for their successors and for repairs (ADR 0045).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +9,6 @@ use wire::mirror::MirrorSpec;
 
 use super::{Image, LogTruncation, Mirror, MirrorLink};
 use crate::ids::{Offset, TopicId};
-use crate::metadata::features::LEVEL_MIRROR_HISTORY;
 use crate::mirror::{Selection, SourceEpoch};
 
 /// The additional state of a [`Mirror`].
@@ -202,14 +200,6 @@ impl MirrorLink {
         self.history.adoption.is_none() && self.history.ignored_starts.get(&index) < Some(&start)
     }
 
-    /// Whether the history keeps the source from deleting records here.
-    pub fn holds_back_deletions(&self) -> bool {
-        let history = &self.history;
-        history.ignores_source_start
-            || !history.ignored_starts.is_empty()
-            || !history.ignored_settings.is_empty()
-    }
-
     /// Whether a repair may have to set a partition's last records aside.
     pub fn may_be_rewound(&self, index: i32) -> bool {
         self.history.diverged_at.contains_key(&index) || self.common_end(index).is_some()
@@ -221,27 +211,15 @@ impl MirrorLink {
     }
 
     /// Whether a partition's leader may append what it fetched in this epoch of the source.
-    pub fn may_append(
-        &self,
-        image: &Image,
-        index: i32,
-        source_epoch: i32,
-        needs_recount: bool,
-    ) -> bool {
+    pub fn may_append(&self, index: i32, source_epoch: i32, needs_recount: bool) -> bool {
         let stored = self.history.source_epochs.get(&index).map(|stored| stored.epoch);
-        !image.has_mirror_history()
-            || (stored == Some(source_epoch)
-                && self.common_end(index).is_none()
-                && self.history.pending_recounts.contains(&index) == needs_recount)
+        stored == Some(source_epoch)
+            && self.common_end(index).is_none()
+            && self.history.pending_recounts.contains(&index) == needs_recount
     }
 }
 
 impl Image {
-    /// Whether the metadata level can store the state in this module.
-    pub fn has_mirror_history(&self) -> bool {
-        self.metadata_version() >= LEVEL_MIRROR_HISTORY
-    }
-
     /// Returns what promoted mirrors from this cluster ID have left.
     pub fn former_mirror(&self, source_cluster_id: &str) -> Option<&Arc<FormerMirror>> {
         self.former_mirrors.get(source_cluster_id)

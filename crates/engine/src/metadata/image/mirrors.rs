@@ -36,7 +36,7 @@ pub struct Mirror {
     pub copied_acls: BTreeSet<Arc<Acl>>,
     /// Whether the schema registry may be in import mode for this mirror.
     pub holds_registry: bool,
-    /// The state that needs a later metadata level.
+    /// What is remembered for reversals and repairs.
     pub history: MirrorHistory,
 }
 
@@ -58,7 +58,7 @@ pub struct MirrorLink {
     pub stopped: BTreeMap<i32, StopReason>,
     /// Set once the topic accepts producers.
     pub promotion: Option<Promotion>,
-    /// The state that needs a later metadata level.
+    /// What is remembered for reversals and repairs.
     pub history: LinkHistory,
 }
 

@@ -204,7 +204,7 @@ impl Image {
         if self.incarnation.is_some() {
             records.push(Record::ClusterIncarnation { incarnation: self.incarnation });
         }
-        // Older versions ignore these, because the topics do not exist.
+        // These remove nothing, and only record that the topics were purged.
         records.extend(self.purged_topics.iter().map(|id| Record::RemoveTopic { id: *id }));
         for topic in self.topics() {
             records.push(Record::Topic { id: topic.id, name: topic.name.clone() });

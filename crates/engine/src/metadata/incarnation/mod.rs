@@ -82,7 +82,6 @@ impl<'a> IncarnationControl<'a> {
     pub fn start_first_incarnation(&self, id: wire::Uuid) -> Decision<()> {
         let should_start = self.image.incarnation().is_none()
             && !self.image.only_reads_bucket()
-            && self.image.check_tiered_storage().is_ok()
             && !self.awaits_restore();
         let record = should_start.then_some(Record::ClusterIncarnation {
             incarnation: Some(ClusterIncarnation { number: 1, id }),
@@ -95,26 +94,13 @@ impl<'a> IncarnationControl<'a> {
 mod tests {
     use super::*;
     use crate::metadata::invariants_test::Cluster;
-    use crate::metadata::update_features;
-    use crate::metadata::{FeatureUpdate, METADATA_VERSION, UpdateType};
 
     #[test]
-    fn first_incarnation_starts_once_and_needs_its_feature_level() {
+    fn first_incarnation_starts_once() {
         let mut cluster = Cluster::with_brokers(1);
         let [id, other_id] = [1, 2].map(|id| wire::Uuid([id; 16]));
         cluster.run(|c| c.incarnations().start_first_incarnation(id));
         cluster.run(|c| c.incarnations().start_first_incarnation(other_id));
         assert_eq!(cluster.image.incarnation(), Some(ClusterIncarnation { number: 1, id }));
-        let mut downgrade = |update| {
-            let update = FeatureUpdate { name: METADATA_VERSION.to_owned(), level: 2, update };
-            cluster
-                .run(|c| update_features(c.image, &[update], false))
-                .map_err(|error| error.to_string())
-        };
-        let error = downgrade(UpdateType::SafeDowngrade).unwrap_err();
-        assert!(error.contains("this cluster owns the bucket; hint: "), "{error}");
-        downgrade(UpdateType::UnsafeDowngrade).unwrap();
-        cluster.run(|c| c.incarnations().start_first_incarnation(other_id));
-        assert_eq!(cluster.image.incarnation(), None);
     }
 }

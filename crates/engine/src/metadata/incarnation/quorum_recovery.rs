@@ -70,10 +70,8 @@ impl IncarnationControl<'_> {
         for topic in image.topics() {
             let min_isr = self.topic_settings.min_isr(topic);
             records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
-                let mut next = without_lost_brokers(&image, partition, lost_brokers, min_isr);
-                if image.supports_unclean_recovery() {
-                    next = mark_for_unclean_recovery(next, lost_brokers);
-                }
+                let next = without_lost_brokers(&image, partition, lost_brokers, min_isr);
+                let next = mark_for_unclean_recovery(next, lost_brokers);
                 let partition = skip_partition_epochs(partition, next);
                 Record::Partition { topic_id: topic.id, index, partition }
             }));

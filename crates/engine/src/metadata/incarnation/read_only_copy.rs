@@ -112,10 +112,7 @@ impl IncarnationControl<'_> {
 mod tests {
     use super::*;
     use crate::metadata::invariants_test::{Cluster, new_topic};
-    use crate::metadata::update_features;
-    use crate::metadata::{
-        CONSUMER_OFFSETS, FeatureUpdate, METADATA_VERSION, NewPartitions, TopicRef, UpdateType,
-    };
+    use crate::metadata::{CONSUMER_OFFSETS, NewPartitions, TopicRef};
     use crate::tier::{ManifestPointer, ObjectId};
 
     /// Sets the manifest pointer of a partition of `orders`.
@@ -188,19 +185,6 @@ mod tests {
         set_pointer(&mut stale, 1, 1, 10);
         copy.run(|c| c.incarnations().sync_read_only_copy(&stale)).unwrap();
         assert_eq!(copy.image.topic("orders").unwrap().manifest_pointers.get(&1), Some(&pointer));
-    }
-
-    #[test]
-    fn safe_downgrade_is_rejected_for_a_read_only_copy() {
-        let mut source = Cluster::with_brokers(1);
-        source.create("orders", 1, 1);
-        let mut copy = Cluster::with_brokers(1).with_setting("klamm.tier.restore", "read-only");
-        copy.run(|c| c.incarnations().sync_read_only_copy(&source.image)).unwrap();
-        let (name, update) = (METADATA_VERSION.to_owned(), UpdateType::SafeDowngrade);
-        let update = FeatureUpdate { name, level: 2, update };
-        let error =
-            copy.run(|c| update_features(c.image, &[update], false)).unwrap_err().to_string();
-        assert!(error.contains("this cluster is a read-only copy; hint: "), "{error}");
     }
 
     #[test]

@@ -18,7 +18,6 @@ use super::quorum_recovery::{PRODUCER_IDS_SKIPPED, skip_epochs};
 use super::{ClusterIncarnation, IncarnationControl};
 use crate::ids::{LeaderEpoch, Offset, TopicId};
 use crate::metadata::decision::Decision;
-use crate::metadata::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
 use crate::metadata::image::{Image, Partition, Topic};
 use crate::metadata::partitions::{candidates, new_partitions};
 use crate::metadata::placement::{assign_replicas, placement_start};
@@ -49,9 +48,6 @@ pub struct RestoredTopic {
 /// The reason a restore failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// The metadata level has no records for tiered storage.
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
     /// The cluster is not new, so a restore would overwrite its state.
     #[error("the cluster has or previously had topics; hint: restore into a new cluster")]
     NotNew,
@@ -80,7 +76,6 @@ impl IncarnationControl<'_> {
 
     /// Checks that this cluster can host the topics of another one.
     pub(super) fn check_restorable(&self, previous: &Image) -> Result<(), RestoreError> {
-        self.image.require_level(LEVEL_TIERED_STORAGE)?;
         if candidates(self.image).is_empty() {
             return Err(RestoreError::NoBrokers);
         }
@@ -140,7 +135,7 @@ impl IncarnationControl<'_> {
         for topic in previous.topics() {
             let pointer_of = |index: i32| source.manifest_pointers.get(&(topic.id, index)).copied();
             let (mut topic_records, summary) = self.recreate_topic(topic, pointer_of);
-            self.record_restore_truncations(topic, &mut topic_records, pointer_of);
+            record_restore_truncations(topic, &mut topic_records, pointer_of);
             records.extend(topic_records);
             restored.push(summary);
         }
@@ -159,24 +154,7 @@ impl IncarnationControl<'_> {
         };
         records.extend(previous.to_records().into_iter().filter(is_restored));
         records.extend(previous.cleared_deadlines());
-        records.iter().try_for_each(|record| self.image.require_level(record.level()))?;
         Ok((records, restored))
-    }
-
-    /// Records that recreated partitions end where their uploads do. Groups may have read later records.
-    pub(super) fn record_restore_truncations(
-        &self,
-        topic: &Topic,
-        records: &mut [Record],
-        pointer_of: impl Fn(i32) -> Option<ManifestPointer>,
-    ) {
-        for record in records.iter_mut().filter(|_| self.image.supports_unclean_recovery()) {
-            if let Record::Partition { index, partition, .. } = record {
-                let earlier = topic.partition(*index).map(|it| it.truncations.clone());
-                partition.truncations = earlier.unwrap_or_default();
-                partition.record_truncation(pointer_of(*index).map_or(0, |pointer| pointer.end));
-            }
-        }
     }
 
     /// Recreates a topic on this cluster's brokers.
@@ -231,6 +209,21 @@ impl IncarnationControl<'_> {
             }));
         }
         records
+    }
+}
+
+/// Records that recreated partitions end where their uploads do. Groups may have read later records.
+pub(super) fn record_restore_truncations(
+    topic: &Topic,
+    records: &mut [Record],
+    pointer_of: impl Fn(i32) -> Option<ManifestPointer>,
+) {
+    for record in records {
+        if let Record::Partition { index, partition, .. } = record {
+            let earlier = topic.partition(*index).map(|it| it.truncations.clone());
+            partition.truncations = earlier.unwrap_or_default();
+            partition.record_truncation(pointer_of(*index).map_or(0, |pointer| pointer.end));
+        }
     }
 }
 

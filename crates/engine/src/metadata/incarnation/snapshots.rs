@@ -11,6 +11,7 @@ use config::TopicConfig;
 use wire::mirror::MirrorState;
 
 use super::quorum_recovery::{last_epoch_before_skip, skip_partition_epochs};
+use super::restore::record_restore_truncations;
 use super::{ClusterIncarnation, IncarnationControl, RestoreError, RestoreSource};
 use crate::ids::{BrokerId, TopicId};
 use crate::metadata::decision::Decision;
@@ -33,7 +34,7 @@ impl IncarnationControl<'_> {
     pub fn clone_records(&self, first: BrokerId, cluster_id: &str) -> Vec<Record> {
         let mut records = self.new_history_records(wire::Uuid::ZERO);
         records.push(Record::Cluster { cluster_id: cluster_id.into() });
-        if self.image.check_tiered_storage().is_ok() && !self.image.is_read_only_copy() {
+        if !self.image.is_read_only_copy() {
             let incarnation = Some(ClusterIncarnation::CLONE);
             records.push(Record::ClusterIncarnation { incarnation });
         }
@@ -65,19 +66,17 @@ impl IncarnationControl<'_> {
         for topic in self.image.topics() {
             for (index, current) in (0..).zip(&topic.partitions) {
                 let mut next = Partition { leader: None, ..current.clone() };
-                if self.image.supports_unclean_recovery() {
-                    let mut candidates = std::mem::take(&mut next.last_known_elr);
-                    for id in next.elr.drain(..).chain(next.isr.drain(..)) {
-                        candidates.retain(|other| *other != id);
-                        candidates.push(id);
-                    }
-                    if candidates.is_empty() {
-                        // The partition was waiting for an administrator, who has now decided.
-                        candidates.clone_from(&next.replicas);
-                    }
-                    candidates.sort_by_key(|id| (is_last(*id), current.leader == Some(*id)));
-                    next.last_known_elr = candidates;
+                let mut candidates = std::mem::take(&mut next.last_known_elr);
+                for id in next.elr.drain(..).chain(next.isr.drain(..)) {
+                    candidates.retain(|other| *other != id);
+                    candidates.push(id);
                 }
+                if candidates.is_empty() {
+                    // The partition was waiting for an administrator, who has now decided.
+                    candidates.clone_from(&next.replicas);
+                }
+                candidates.sort_by_key(|id| (is_last(*id), current.leader == Some(*id)));
+                next.last_known_elr = candidates;
                 let partition = skip_partition_epochs(current, next);
                 records.push(Record::Partition { topic_id: topic.id, index, partition });
             }
@@ -153,7 +152,7 @@ impl IncarnationControl<'_> {
                 records.extend(self.sync_topic_configs(topic, previous));
             }
             let mut partitions = self.recreate_partitions(topic, known_count, pointer_of);
-            self.record_restore_truncations(topic, &mut partitions, pointer_of);
+            record_restore_truncations(topic, &mut partitions, pointer_of);
             records.extend(partitions);
             names.push(Arc::clone(&topic.name));
         }

@@ -15,7 +15,6 @@ use crate::ids::{BrokerId, TopicId, TopicPartition};
 
 use super::super::capacity::{Capacities, FILL_MAX_PERCENT, Room};
 use super::super::decision::Decision;
-use super::super::features::{LEVEL_MAINTENANCE, LevelTooLow};
 use super::super::image::{BrokerLoad, Drain, Image, Partition, UnknownBroker, broker_loads};
 use super::super::partitions::{
     PartitionChangeBuilder, ReplicationControl, accepts_leadership, begin_reassignment, candidates,
@@ -25,17 +24,6 @@ use super::super::placement::Candidate;
 use super::super::record::Record;
 use super::super::topic_settings::TopicSettings;
 use config::Settings;
-
-/// The reason a drain request was rejected.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DrainBrokerError {
-    /// The broker is not registered.
-    #[error(transparent)]
-    Unknown(#[from] UnknownBroker),
-    /// The metadata level is too low, so some brokers may not support drains.
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
-}
 
 /// The progress of a broker's drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,15 +120,12 @@ impl<'a> DrainControl<'a> {
         &self,
         id: BrokerId,
         drain: Option<Drain>,
-    ) -> Decision<Result<(), DrainBrokerError>> {
+    ) -> Decision<Result<(), UnknownBroker>> {
         if self.image.broker(id).is_none() {
-            return Decision::reply_only(Err(UnknownBroker { id, epoch: -1 }.into()));
+            return Decision::reply_only(Err(UnknownBroker { id, epoch: -1 }));
         }
         if self.image.drain(id) == drain {
             return Decision::reply_only(Ok(()));
-        }
-        if let Err(error) = self.image.require_level(LEVEL_MAINTENANCE) {
-            return Decision::reply_only(Err(error.into()));
         }
         let record = Record::Drain { id, drain };
         let mut records =
@@ -156,7 +141,7 @@ impl<'a> DrainControl<'a> {
     }
 
     /// Starts to move all replicas off a broker that a scale-down is to remove.
-    pub fn drain_for_removal(&self, id: BrokerId) -> Decision<Result<(), DrainBrokerError>> {
+    pub fn drain_for_removal(&self, id: BrokerId) -> Decision<Result<(), UnknownBroker>> {
         let mut decision = self.drain_broker(id, Some(Drain::All));
         if decision.reply.is_ok() {
             decision.records.extend(self.image.scaling_record(id, Some(Scaling::Leaving)));

@@ -94,9 +94,7 @@ fn drained_broker_is_not_elected_or_given_new_leaderships() {
     cluster.set_partition("2/1,2,3/1,2,3");
     drain(&mut cluster, 1, Drain::Leadership);
     let preferred = Some(vec![("t".to_owned(), 0)]);
-    let elected = cluster.run(|c| {
-        c.replication().elect_leaders(crate::metadata::ElectionType::Preferred, preferred)
-    });
+    let elected = cluster.run(|c| c.replication().elect_preferred_leaders(preferred));
     assert!(elected[0].1.is_err());
     cluster.create("new", 3, 3);
     let new = cluster.image.topic("new").unwrap();

@@ -16,7 +16,7 @@ mod lease;
 mod restart_check;
 
 pub(super) use drain::ReplicaPlacer;
-pub use drain::{DrainBlocker, DrainBrokerError, DrainControl, DrainProgress};
+pub use drain::{DrainBlocker, DrainControl, DrainProgress};
 
 pub use lease::{AcquireLeaseError, LeaseClock, NotHeld};
 pub use restart_check::{RestartCheck, RestartImpact, Voter};

@@ -13,7 +13,6 @@ use super::ItemResults;
 use super::records::mirror_record;
 use crate::metadata::configs::{AlterConfigs, ConfigControl, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
 use crate::metadata::decision::Decision;
-use crate::metadata::features::{LEVEL_INTENT, LEVEL_MIRROR_HISTORY};
 use crate::metadata::image::{FormerMirror, Image, Mirror};
 use crate::metadata::record::{Record, Resource};
 
@@ -151,9 +150,7 @@ impl<'a> MirrorGroups<'a> {
                 // A token that either cluster has seen must not run here.
                 let mut tokens = ResetTokens::of_group(&current);
                 tokens.merge(&ResetTokens::of_group(wanted));
-                if self.image.require_level(LEVEL_INTENT).is_ok() {
-                    plan.overrides.insert(key, tokens.to_string());
-                }
+                plan.overrides.insert(key, tokens.to_string());
                 continue;
             }
             let is_ignored = of_standby
@@ -231,7 +228,6 @@ impl<'a> MirrorGroups<'a> {
         plan: &GroupPlan,
         security: &SecurityConfig,
     ) -> Result<(), String> {
-        self.image.require_level(LEVEL_MIRROR_HISTORY).map_err(|error| error.to_string())?;
         let copied = &mirror.history.group_settings;
         if copied.len() >= GROUPS_MAX && !copied.contains_key(id) {
             return Err(format!("a mirror copies those of at most {GROUPS_MAX} groups"));

@@ -27,9 +27,6 @@ pub use self::losses::correct_mirror_links;
 pub use self::new_copies::SourceAcls;
 pub use self::progress::{CheckedEpoch, TopicProgress};
 pub use self::promotion::Promotions;
-pub(super) use self::records::{
-    mirror_history_removals, mirror_state_removals, mirror_that_needs_history,
-};
 pub use self::repair::{LogBounds, MirrorRepair, RepairReport, RepairTarget};
 pub use self::topics::{SourceTopic, TopicSync};
 
@@ -43,7 +40,6 @@ use wire::ownership::Actor;
 use self::records::{link_record, mirror_record};
 use super::configs::Author;
 use super::decision::Decision;
-use super::features::{LEVEL_MIRROR_HISTORY, LEVEL_MIRRORS, LevelTooLow};
 use super::image::{Image, Mirror, MirrorHistory, MirrorLink, MirrorPart, ProducerIdJump};
 use super::incarnation::IncarnationControl;
 use super::record::Record;
@@ -87,9 +83,6 @@ pub struct AlterMirror {
 /// The reason a mirror was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
-    /// The metadata level has no records for mirrors.
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
     /// Maps to `RESOURCE_NOT_FOUND`.
     #[error("there is no mirror {0}")]
     NotFound(Arc<str>),
@@ -102,11 +95,6 @@ pub enum MirrorError {
     /// Maps to `POLICY_VIOLATION`.
     #[error("{0}")]
     Refused(String),
-}
-
-/// Whether a mirror could bring a standby's own ACLs or deletions to its primary, if nothing were remembered.
-fn needs_history(spec: &MirrorSpec) -> bool {
-    spec.adopt_existing && (spec.acls || spec.follow_log_start)
 }
 
 /// What a command accepts lasts until its next request. A resource has it in its definition.
@@ -165,7 +153,6 @@ impl<'a> MirrorControl<'a> {
     }
 
     fn alter_mirror_records(&self, request: &AlterMirror) -> Result<Vec<Record>, MirrorError> {
-        self.image.require_level(LEVEL_MIRRORS)?;
         let name = &request.name;
         let existing = self.image.mirror(name);
         // A failover must work even if the operator does not. A resource's own state then follows.
@@ -229,7 +216,6 @@ impl<'a> MirrorControl<'a> {
             .as_ref()
             .is_none_or(|part| part.topics != topics || part.groups != groups)
         {
-            self.image.require_level(LEVEL_MIRROR_HISTORY)?;
             // The limits of a definition apply, but the list of topics may be empty.
             let limited = MirrorSpec {
                 exclude_topics: topics.clone(),
@@ -278,9 +264,6 @@ impl<'a> MirrorControl<'a> {
         let AlterMirror { name, spec, .. } = request;
         check_spec(name, spec).map_err(MirrorError::Invalid)?;
         let existing = self.image.mirror(name);
-        if needs_history(spec) && !existing.is_some_and(|mirror| needs_history(&mirror.spec)) {
-            self.image.require_level(LEVEL_MIRROR_HISTORY)?;
-        }
         let others = || self.image.mirrors().filter(|(other, _)| *other != name);
         let copies_schemas = |it: &Mirror| {
             it.holds_registry || (it.spec.schema_registry.is_some() && it.state.is_copying())

@@ -114,7 +114,7 @@ impl MirrorControl<'_> {
     /// Replaces what is remembered of this mirror's topics and groups, and keeps that of other mirrors
     /// from the same source.
     fn former_mirror_records(&self, mirror: &Mirror) -> Vec<Record> {
-        let source = mirror.source_cluster_id.as_ref().filter(|_| self.image.has_mirror_history());
+        let source = mirror.source_cluster_id.as_ref();
         let (Some(source), Ok(selection)) = (source, Selection::new(&mirror.spec)) else {
             return Vec::new();
         };

@@ -12,7 +12,6 @@ use super::records::link_record;
 use crate::ids::{LeaderEpoch, Offset, TopicPartition};
 use crate::metadata::capacity::{Capacities, FILL_MAX_PERCENT, Room};
 use crate::metadata::decision::Decision;
-use crate::metadata::features::LEVEL_MIRROR_HISTORY;
 use crate::metadata::image::{Image, LogTruncation, MirrorLink, Partition, Topic};
 use crate::metadata::record::Record;
 use crate::metadata::topic_settings::TopicSettings;
@@ -132,7 +131,6 @@ impl<'a> MirrorRepair<'a> {
     }
 
     fn check_repair_target(&self, target: &RepairTarget) -> Result<(), MirrorError> {
-        self.image.require_level(LEVEL_MIRROR_HISTORY)?;
         let mirror = self
             .image
             .mirror(&target.mirror)

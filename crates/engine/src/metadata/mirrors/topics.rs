@@ -207,7 +207,7 @@ impl MirrorTopics<'_> {
             since_ms: sync.now_ms,
             ..MirrorLink::default()
         };
-        link.history.generation = self.image.has_mirror_history().into();
+        link.history.generation = 1;
         if let Some(local) = local {
             check_adoption(mirror, local, source)?;
             self.adopt(mirror, local, source, &mut link);

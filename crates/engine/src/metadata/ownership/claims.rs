@@ -9,7 +9,6 @@ use wire::ownership::{Actor, Claim, Object, ObjectKind, Owner, OwnerKind, Owners
 
 use super::Refusal;
 use crate::metadata::decision::Decision;
-use crate::metadata::features::{LEVEL_INTENT, LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::Image;
 use crate::metadata::record::Record;
 use crate::metadata::security::NAME_BYTES_MAX;
@@ -17,21 +16,11 @@ use crate::metadata::security::NAME_BYTES_MAX;
 const OWNERS_MAX: usize = 250_000;
 
 /// Applies claims in order, and returns a result for each.
-pub fn alter_owners(
-    image: &Image,
-    claims: Vec<Claim>,
-) -> Decision<Result<Vec<Result<(), Refusal>>, LevelTooLow>> {
-    if let Err(error) = image.require_level(LEVEL_PROTECTION) {
-        return Decision::reply_only(Err(error));
-    }
+pub fn alter_owners(image: &Image, claims: Vec<Claim>) -> Decision<Vec<Result<(), Refusal>>> {
     let users = LazyCell::new(|| users_with(image, |_| true));
     let mut image = image.clone();
     let mut records = Vec::new();
-    let has_memory = image.require_level(LEVEL_INTENT).is_ok();
-    let results = claims.into_iter().map(|mut claim| {
-        if !has_memory {
-            claim.ownership = claim.ownership.as_ref().map(without_memory);
-        }
+    let results = claims.into_iter().map(|claim| {
         let has_access =
             claim.object.kind == ObjectKind::User && users.contains(&*claim.object.name);
         let result = next_ownership(&image, &claim, has_access);
@@ -48,7 +37,7 @@ pub fn alter_owners(
         }
         result.map(drop)
     });
-    Decision { reply: Ok(results.collect()), records }
+    Decision { reply: results.collect(), records }
 }
 
 /// Returns the records that forget the orphaned users whose last access `records` remove.

@@ -14,7 +14,6 @@ pub(super) use self::claims::{protecting_orphan, revoked_orphans, without_memory
 pub use self::rules::Refusal;
 pub(super) use self::rules::{Facts, decide};
 pub use self::settings::SettingsGuard;
-pub(super) use self::settings::{check_protection_level, protection_removals};
 
 /// The topic setting that protects a topic from Kafka clients too.
 pub(super) const DELETION_PROTECTION: &str = "klamm.deletion.protection";

@@ -6,7 +6,6 @@ use config::{Properties, Settings};
 use wire::ownership::{Actor, Change, Object, ObjectKind};
 
 use super::{DELETION_PROTECTION, Refusal, decide};
-use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, Resource};
 use crate::metadata::topic_settings::{Defaults, TopicSettings, removes_sooner};
@@ -128,28 +127,4 @@ impl<'a> SettingsGuard<'a> {
         }
         Ok(())
     }
-}
-
-/// Refuses the protecting setting while some broker may ignore it.
-pub(in crate::metadata) fn check_protection_level(
-    image: &Image,
-    overrides: &Properties,
-) -> Result<(), LevelTooLow> {
-    if overrides.contains_key(DELETION_PROTECTION) {
-        image.require_level(LEVEL_PROTECTION)
-    } else {
-        Ok(())
-    }
-}
-
-/// Lists the topics that have the protecting setting, with the records that remove it.
-pub(in crate::metadata) fn protection_removals(image: &Image) -> Vec<(String, Record)> {
-    let resources = image.configured_resources();
-    let protected = resources.filter(|it| image.config(it).contains_key(DELETION_PROTECTION));
-    let removals = protected.map(|it| {
-        let record =
-            Record::Config { resource: it.clone(), key: DELETION_PROTECTION.into(), value: None };
-        (format!("topic {} has {DELETION_PROTECTION}", it.name()), record)
-    });
-    removals.collect()
 }

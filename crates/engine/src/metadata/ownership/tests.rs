@@ -114,7 +114,7 @@ fn a_user_with_access_is_not_taken_and_not_forgotten() {
             previous_owner: Owner::parse(previous),
             may_adopt,
         };
-        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap().remove(0)
+        cluster.run(|c| alter_owners(c.image, vec![claim])).remove(0)
     };
     let acl = wire::acl::Acl::from_parts([2, 3, 3, 3], ["orders", "User:lab.backup", "*"]);
     cluster.run(|c| c.security().create_acls(vec![acl]));
@@ -167,7 +167,7 @@ fn topic_stays_protected_after_its_resource_is_gone() {
             previous_owner: Owner::parse(previous),
             may_adopt: false,
         };
-        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap().remove(0)
+        cluster.run(|c| alter_owners(c.image, vec![claim])).remove(0)
     };
     claim(&mut cluster, "Topic shop/a", "").unwrap();
     assert!(!is_refused(&mut cluster, &topic, "klamm.deletion.protection=true"));
@@ -201,16 +201,16 @@ fn groups_and_subjects_stay_protected_until_they_are_forgotten() {
         let declare = Claim { ownership: Ownership::parse(owner, "Tools", None), ..forget.clone() };
         let release =
             Claim { previous_owner: Owner::parse(owner), may_adopt: false, ..forget.clone() };
-        cluster
-            .run(|c| alter_owners(c.image, vec![declare, forget.clone(), release.clone(), release]))
-            .unwrap();
+        cluster.run(|c| {
+            alter_owners(c.image, vec![declare, forget.clone(), release.clone(), release])
+        });
         let may_delete =
             |who| cluster.image.check_change(&actor(who), &object, Change::Delete).is_ok();
         assert_eq!(
             ["console", "Connector lab/sink", "client"].map(may_delete),
             [false, false, true]
         );
-        cluster.run(|c| alter_owners(c.image, vec![forget])).unwrap();
+        cluster.run(|c| alter_owners(c.image, vec![forget]));
         assert_eq!(cluster.image.ownership(&object), None);
     }
 }
@@ -232,7 +232,7 @@ fn protection_passes_neither_to_a_pipeline_nor_to_another_team() {
             previous_owner: Owner::parse(previous),
             may_adopt: false,
         };
-        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap().remove(0).is_ok()
+        cluster.run(|c| alter_owners(c.image, vec![claim])).remove(0).is_ok()
     };
     assert!(!is_accepted(ObjectKind::Topic, "Topic lab/a", "Clients", ""));
     assert!(is_accepted(ObjectKind::Group, "ConsumerGroup shop/a", "Tools", ""));
@@ -255,19 +255,17 @@ fn the_console_does_not_shorten_an_internal_topic() {
 }
 
 #[test]
-fn an_owners_memory_is_bounded_and_needs_its_level() {
+fn an_owners_memory_is_bounded() {
     let object = Object::new(ObjectKind::Topic, "orders");
     let limit = Ownership::MEMORY_BYTES_MAX;
-    for (level, bytes, expected) in
-        [(11, limit, Some(Some(limit))), (11, limit + 1, None), (10, 1, Some(None))]
-    {
-        let mut cluster = Cluster::with_brokers(1).at_level(level);
+    for (bytes, expected) in [(limit, Some(Some(limit))), (limit + 1, None)] {
+        let mut cluster = Cluster::with_brokers(1);
         let ownership = Ownership::parse("Topic shop/orders", "None", None).unwrap();
         let ownership = Some(ownership.with_memory(&"m".repeat(bytes)));
         let claim =
             Claim { object: object.clone(), ownership, previous_owner: None, may_adopt: false };
-        cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap();
+        cluster.run(|c| alter_owners(c.image, vec![claim]));
         let kept = cluster.image.ownership(&object).map(|it| it.memory.as_deref().map(str::len));
-        assert_eq!(kept, expected, "level {level}, {bytes} bytes");
+        assert_eq!(kept, expected, "{bytes} bytes");
     }
 }

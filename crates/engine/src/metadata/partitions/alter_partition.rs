@@ -194,10 +194,7 @@ impl ReplicationControl<'_> {
         let is_unreadable = request.partition_epoch == AlterPartition::UNREADABLE;
         let is_last_isr_member =
             partition.leader.is_none() && partition.isr == [id] && partition.elr.is_empty();
-        if is_last_isr_member
-            && request.partition_epoch == AlterPartition::SHORTENED
-            && self.image.supports_unclean_recovery()
-        {
+        if is_last_isr_member && request.partition_epoch == AlterPartition::SHORTENED {
             // An unclean recovery looks for a more up-to-date replica, and records which offsets
             // were lost.
             let next = change.restart_unverified(id, true, false).build();

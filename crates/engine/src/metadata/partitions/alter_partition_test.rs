@@ -5,8 +5,8 @@
 
 use super::{AlterPartition, AlterPartitionError as E};
 use crate::ids::{BrokerId, LeaderEpoch};
+use crate::metadata::Registration;
 use crate::metadata::invariants_test::{Cluster, registration};
-use crate::metadata::{ElectionType, Registration};
 
 /// Creates three brokers, with broker 1 as the leader and broker 3 out of sync.
 fn cluster() -> Cluster {
@@ -197,7 +197,7 @@ fn unreadable_replica_loses_leadership_even_as_the_last_isr_member() {
         let unreadable = AlterPartition { partition_epoch, ..proposal(&cluster, &[]) };
         assert_eq!(run(&mut cluster, unreadable), Ok(()), "{before}");
         assert_eq!(cluster.partition_state(), after, "{before}");
-        let elected = cluster.run(|c| c.replication().elect_leaders(ElectionType::Unclean, None));
+        let elected = cluster.elect_unclean(None);
         assert_eq!(elected.len(), usize::from(after.starts_with('-')), "{before}");
         assert!(!cluster.partition_state().starts_with('-'), "{before}");
     }

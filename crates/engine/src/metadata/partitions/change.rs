@@ -31,7 +31,6 @@ pub(in crate::metadata) struct PartitionChangeBuilder<'a> {
     incomplete_replica: Option<BrokerId>,
     /// Whether that replica has no usable records at all.
     is_log_empty: bool,
-    allow_unclean: bool,
     bump_leader_epoch: bool,
     /// The replica that an unclean recovery chose as leader.
     recovered_leader: Option<BrokerId>,
@@ -48,17 +47,14 @@ impl<'a> PartitionChangeBuilder<'a> {
         min_isr: usize,
     ) -> Self {
         let next = current.clone();
-        let (incomplete_replica, is_log_empty, allow_unclean, bump_leader_epoch) =
-            (None, false, false, false);
         Self {
             image,
             current,
             min_isr,
             next,
-            incomplete_replica,
-            is_log_empty,
-            allow_unclean,
-            bump_leader_epoch,
+            incomplete_replica: None,
+            is_log_empty: false,
+            bump_leader_epoch: false,
             recovered_leader: None,
             truncated_at: None,
         }
@@ -223,13 +219,6 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// Allows any live replica to be elected if no ISR or ELR member can lead. Committed records
-    /// may be lost.
-    pub(in crate::metadata) fn allow_unclean_election(mut self) -> Self {
-        self.allow_unclean = true;
-        self
-    }
-
     /// Returns the next state, or `None` if nothing changes.
     pub(in crate::metadata) fn build(mut self) -> Option<Partition> {
         self.maybe_complete_reassignment();
@@ -250,7 +239,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.next.leader_epoch =
             LeaderEpoch(self.current.leader_epoch.0 + i32::from(bump_leader_epoch));
         self.next.partition_epoch += 1;
-        if let Some(end) = self.truncated_at.filter(|_| self.image.supports_unclean_recovery()) {
+        if let Some(end) = self.truncated_at {
             self.next.record_truncation(end);
         }
         Some(self.next)
@@ -297,12 +286,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         let is_assigned = |id: &BrokerId| self.next.replicas.contains(id);
         let eligible: Vec<BrokerId> = self.next.elr.iter().copied().filter(is_assigned).collect();
         let from_elr = self.choose_leader(&eligible);
-        let unclean_choice =
-            || self.choose_leader(&self.next.replicas).filter(|_| self.allow_unclean);
-        if let Some(leader) = from_elr.or(self.recovered_leader).or_else(unclean_choice) {
+        if let Some(leader) = from_elr.or(self.recovered_leader) {
             self.next.leader = Some(leader);
             self.next.isr = vec![leader];
-            return from_elr.is_none() && (self.allow_unclean || self.truncated_at.is_some());
+            return from_elr.is_none() && self.truncated_at.is_some();
         }
         if self.next.isr.is_empty() {
             // Keep a replica that has all committed records in the ISR until it returns.
@@ -326,16 +313,10 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     /// Chooses the first live candidate in replica order. Brokers that are not draining, stopping or
-    /// degraded are preferred, except in an unclean election, where that could lose more records.
+    /// degraded are preferred.
     fn choose_leader(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
         let live = |id: &BrokerId| candidates.contains(id) && is_live(self.image, *id);
-        let mut live: Vec<BrokerId> = self.next.replicas.iter().copied().filter(live).collect();
-        if self.allow_unclean {
-            // Only the order indicates which replicas have records. One that is being added may
-            // have copied almost none.
-            live.sort_by_key(|id| self.next.adding.contains(id));
-            return live.first().copied();
-        }
+        let live: Vec<BrokerId> = self.next.replicas.iter().copied().filter(live).collect();
         let first_where = |predicate: fn(&Image, BrokerId) -> bool| {
             live.iter().copied().find(|id| predicate(self.image, *id))
         };

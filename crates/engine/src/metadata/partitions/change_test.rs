@@ -52,8 +52,8 @@ fn set_isr(ids: &[i32]) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionC
     move |change| change.set_isr(ids.iter().map(|id| BrokerId(*id)).collect())
 }
 
-fn allow_unclean(change: PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
-    change.allow_unclean_election()
+fn recover(id: i32) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
+    move |change| change.elect_recovered(BrokerId(id), Some(0))
 }
 
 fn no_change(change: PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
@@ -112,26 +112,22 @@ fn replica_with_incomplete_log_is_removed_from_isr_and_elr() {
 }
 
 #[test]
-fn empty_replica_is_the_last_choice_in_an_unclean_election() {
+fn empty_replica_moves_to_the_end_of_the_assignment() {
     check("1/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/2,3,1/ +1");
     // The controller does not know yet that the other replicas also lost their logs.
     check("-/1,2,3/2", (&[1, 2], &[]), mark_incomplete(1, true), "-/2,3,1/2 +0");
     check("-/2,3,1/2", (&[1, 2], &[]), mark_incomplete(2, true), "-/3,1,2/ +0");
-    check("-/3,1,2/", (&[], &[]), allow_unclean, "3/3,1,2/3 +1");
-    check("-/3,1,2/", (&[], &[3]), allow_unclean, "3/3,1,2/3 +1");
     check("2/1,2,3/2", (&[1], &[]), mark_incomplete(1, true), "same");
-    // A replica that is being added is not preferred either, whatever the requested order.
+    // A reassignment keeps its requested order.
     check("-/4,2,1/1//4/1", (&[1], &[]), mark_incomplete(1, true), "-/4,2,1///4/1 +0");
     check("-/4,2,1///4/1", (&[1, 4], &[]), mark_incomplete(4, true), "same");
-    check("-/4,2,1///4/1", (&[1], &[]), allow_unclean, "2/4,2,1/2//4/1 +1");
 }
 
 #[test]
-fn only_an_unclean_election_picks_a_leader_that_lacks_records() {
-    check("-/1,2,3/1", (&[1], &[]), allow_unclean, "2/1,2,3/2 +1");
-    check("-/1,2,3/1/3", (&[1], &[]), allow_unclean, "3/1,2,3/3/1 +1");
-    check("-/1,2,3/", (&[1, 2], &[]), allow_unclean, "3/1,2,3/3 +1");
-    check("-/1,2,3/1/2", (&[1, 2, 3], &[]), allow_unclean, "same");
+fn a_recovery_elects_its_choice_unless_an_eligible_replica_is_live() {
+    check("-/1,2,3/1", (&[1], &[]), recover(2), "2/1,2,3/2 +1");
+    check("-/1,2,3/1/3", (&[1], &[]), recover(2), "3/1,2,3/3/1 +1");
+    check("-/1,2,3/", (&[1, 2], &[]), recover(3), "3/1,2,3/3 +1");
 }
 
 #[test]

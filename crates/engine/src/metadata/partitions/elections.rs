@@ -9,17 +9,6 @@ use super::super::record::Record;
 use super::ReplicationControl;
 use super::change::{PartitionChangeBuilder, accepts_leadership};
 
-/// The kind of election, which determines the replicas that may be elected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ElectionType {
-    /// Elects the first replica, if it is in sync.
-    Preferred,
-    /// Elects the first live replica of a partition without a leader. Committed records that it
-    /// lacks are lost. This is the fallback of [`crate::metadata::UncleanRecovery::elect_unclean`] for brokers that
-    /// cannot report their logs.
-    Unclean,
-}
-
 /// The reason no leader was elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ElectLeaderError {
@@ -61,11 +50,10 @@ pub enum ElectLeaderError {
 pub type ElectLeadersReply = Vec<((String, i32), Result<(), ElectLeaderError>)>;
 
 impl ReplicationControl<'_> {
-    /// Elects leaders for the given partitions, or for all if `None`. In the latter case, the reply
-    /// omits the partitions that needed no election.
-    pub fn elect_leaders(
+    /// Elects the first replica of the given partitions, if it is in sync. With `None`, does so for
+    /// all partitions, and omits those from the reply that needed no election.
+    pub fn elect_preferred_leaders(
         &self,
-        election: ElectionType,
         partitions: Option<Vec<(String, i32)>>,
     ) -> Decision<ElectLeadersReply> {
         let is_all = partitions.is_none();
@@ -78,7 +66,7 @@ impl ReplicationControl<'_> {
             let found = topic.and_then(|topic| Some((topic, topic.partition(index)?)));
             let result = found.ok_or(ElectLeaderError::UnknownPartition);
             let result = result.and_then(|(topic, partition)| {
-                let partition = self.elect_leader(election, topic, partition)?;
+                let partition = self.elect_preferred(topic, partition)?;
                 decision.records.push(Record::Partition { topic_id: topic.id, index, partition });
                 Ok(())
             });
@@ -89,33 +77,22 @@ impl ReplicationControl<'_> {
         decision
     }
 
-    pub(super) fn elect_leader(
+    fn elect_preferred(
         &self,
-        election: ElectionType,
         topic: &Topic,
         partition: &Partition,
     ) -> Result<Partition, ElectLeaderError> {
-        // Built lazily, because most partitions need no election when all are requested.
-        let change = || {
-            PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic))
-        };
-        match election {
-            ElectionType::Preferred => {
-                let id = partition.replicas[0];
-                let is_ready = partition.isr.contains(&id) && accepts_leadership(self.image, id);
-                if partition.leader == Some(id) {
-                    return Err(ElectLeaderError::NotNeeded);
-                }
-                let elected = is_ready.then(|| change().set_leader(id).build()).flatten();
-                elected.ok_or(ElectLeaderError::PreferredNotAvailable { id })
-            }
-            ElectionType::Unclean if partition.leader.is_some() => Err(ElectLeaderError::NotNeeded),
-            ElectionType::Unclean => {
-                let elected =
-                    change().allow_unclean_election().build().filter(|next| next.leader.is_some());
-                elected.ok_or(ElectLeaderError::NoneAvailable)
-            }
+        let id = partition.replicas[0];
+        if partition.leader == Some(id) {
+            return Err(ElectLeaderError::NotNeeded);
         }
+        let not_available = ElectLeaderError::PreferredNotAvailable { id };
+        if !partition.isr.contains(&id) || !accepts_leadership(self.image, id) {
+            return Err(not_available);
+        }
+        let min_isr = self.topic_settings.min_isr(topic);
+        let change = PartitionChangeBuilder::new(self.image, partition, min_isr);
+        change.set_leader(id).build().ok_or(not_available)
     }
 
     /// Re-evaluates partitions after a change of settings. With a lower `min.insync.replicas`, the

@@ -5,7 +5,7 @@
 use super::{Handover, HandoverAttempt};
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::Cluster;
-use crate::metadata::{Controller, ElectionType, Record, ReplicationControl};
+use crate::metadata::{Controller, Record, ReplicationControl};
 
 fn cluster_with(partition: &str) -> Cluster {
     let mut cluster = Cluster::with_brokers(4).with_setting("min.insync.replicas", "2");
@@ -29,8 +29,7 @@ fn decide(
 }
 
 fn elect(cluster: &mut Cluster) -> HandoverAttempt {
-    let handovers =
-        decide(cluster, |it| it.replication().elect_leaders(ElectionType::Preferred, None).records);
+    let handovers = decide(cluster, |it| it.replication().elect_preferred_leaders(None).records);
     handovers[0].attempt(&cluster.image).unwrap()
 }
 

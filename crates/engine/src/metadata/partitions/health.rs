@@ -29,8 +29,7 @@ pub struct PartitionHealth {
 pub struct PartitionChangeCounts {
     /// The number of leader elections.
     pub elections: u64,
-    /// The number of elections whose leader may have lacked committed records. The caller must add
-    /// those that the records do not show ([`crate::metadata::ClusterControl::count_unclean_leaderships`]).
+    /// The number of elections whose leader may have lacked committed records.
     pub unclean_elections: u64,
     /// The number of ISR shrinks.
     pub isr_shrinks: u64,

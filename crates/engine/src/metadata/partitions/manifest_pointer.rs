@@ -12,7 +12,6 @@ use crate::tier::ManifestPointer;
 use crate::tier::deletion::ObjectUse;
 
 use super::super::decision::Decision;
-use super::super::features::{LEVEL_TIERED_STORAGE, LevelTooLow};
 use super::super::image::{Image, UnknownBroker};
 use super::super::record::Record;
 
@@ -31,9 +30,6 @@ pub struct CommitTier {
 /// The reason a manifest pointer was not committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommitTierError {
-    /// Maps to `UNSUPPORTED_VERSION`.
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
     /// The sender has registered again since. Maps to `STALE_BROKER_EPOCH`.
     #[error(transparent)]
     UnknownBroker(#[from] UnknownBroker),
@@ -112,7 +108,6 @@ fn check_pointer_update(
     broker_epoch: i64,
     request: &CommitTier,
 ) -> Result<bool, CommitTierError> {
-    image.require_level(LEVEL_TIERED_STORAGE)?;
     image.registered_broker(leader, broker_epoch)?;
     let topic = image.topic_by_id(request.topic_id).ok_or(CommitTierError::UnknownTopicId)?;
     let partition = topic.partition(request.index).ok_or(CommitTierError::UnknownPartition)?;

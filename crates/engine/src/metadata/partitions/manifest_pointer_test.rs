@@ -1,13 +1,10 @@
-//! Tests of manifest pointers: the compare-and-set checks, topic deletion and downgrades. A
+//! Tests of manifest pointers: the compare-and-set checks and topic deletion. A
 //! manifest pointer identifies the current list of a partition's remote segments.
 
 use super::{CommitTier, CommitTierError as E};
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::invariants_test::{Cluster, registration};
-use crate::metadata::{
-    FeatureUpdate, METADATA_VERSION, TopicRef, UpdateType, commit_tier, complete_remote_deletion,
-    update_features, use_of_topic_objects,
-};
+use crate::metadata::{TopicRef, commit_tier, complete_remote_deletion, use_of_topic_objects};
 use crate::tier::deletion::ObjectUse;
 use crate::tier::{ManifestPointer, ObjectId};
 
@@ -138,32 +135,4 @@ fn deleted_topic_has_a_pending_remote_deletion_until_it_completes() {
     assert_eq!(usage(&mut cluster), ObjectUse::OfPurgedTopic);
     let never_seen = cluster.run(|c| use_of_topic_objects(c.image, wire::Uuid([77; 16])));
     assert_eq!(never_seen, ObjectUse::OfUnknownTopic);
-}
-
-#[test]
-fn level_cannot_be_lowered_while_a_topic_has_remote_data() {
-    let mut cluster = cluster();
-    let level = |cluster: &mut Cluster, level, update| {
-        let update = FeatureUpdate { name: METADATA_VERSION.to_owned(), level, update };
-        let result = cluster.run(|c| update_features(c.image, &[update], false));
-        result.map_err(|error| error.to_string())
-    };
-    let request = commit_request(&cluster, 1, (0, 10));
-    assert_eq!(level(&mut cluster, 2, UpdateType::SafeDowngrade), Ok(()));
-    let error = run(&mut cluster, request);
-    assert!(matches!(error, Err(E::LevelTooLow(_))), "{error:?}");
-    assert_eq!(level(&mut cluster, 3, UpdateType::Upgrade), Ok(()));
-    run(&mut cluster, request).unwrap();
-    for update in [UpdateType::SafeDowngrade, UpdateType::UnsafeDowngrade] {
-        let error = level(&mut cluster, 2, update).unwrap_err();
-        assert!(
-            error.contains("topic t has segments that exist only in remote storage; hint: "),
-            "{error}"
-        );
-    }
-    cluster.run(|c| c.topic_deletion().delete_topics(vec![TopicRef::Name("t".to_owned())], 0));
-    let error = level(&mut cluster, 2, UpdateType::SafeDowngrade).unwrap_err();
-    assert!(error.contains("objects of the deleted topic"), "{error}");
-    assert_eq!(level(&mut cluster, 2, UpdateType::UnsafeDowngrade), Ok(()));
-    assert_eq!(cluster.image.pending_remote_deletions().count(), 0);
 }

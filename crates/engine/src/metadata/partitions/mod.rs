@@ -17,7 +17,7 @@ mod speed_test;
 pub use alter_partition::{AlterPartition, AlterPartitionError, AlterPartitionReply};
 pub(super) use assignment::{candidates, candidates_for, new_partitions, validate_assignment};
 pub(super) use change::{PartitionChangeBuilder, accepts_leadership, is_live};
-pub use elections::{ElectLeaderError, ElectLeadersReply, ElectionType};
+pub use elections::{ElectLeaderError, ElectLeadersReply};
 pub use handover::{Handover, HandoverAttempt};
 pub use health::{PartitionChangeCounts, PartitionHealth};
 pub use isr_removal::PendingIsrRemoval;
@@ -26,7 +26,6 @@ pub use manifest_pointer::{
 };
 pub(super) use reassign::begin_reassignment;
 pub use reassign::{ReassignError, ReassignReply, Reassignment};
-pub(super) use recovery::recovery_state_removals;
 pub use recovery::{
     LogReport, LogReports, LogSummary, RecoveryOutcome, UncleanElectionReply, UncleanRecovery,
 };

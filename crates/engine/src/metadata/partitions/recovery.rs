@@ -12,13 +12,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::super::decision::Decision;
-use super::super::features::{LEVEL_UNCLEAN_RECOVERY, METADATA_VERSION, supports_level};
 use super::super::image::{Image, Partition, Topic};
 use super::super::record::Record;
 use super::super::topic_settings::TopicSettings;
-use super::ReplicationControl;
 use super::change::{PartitionChangeBuilder, is_live};
-use super::elections::{ElectLeaderError, ElectionType, all_partitions};
+use super::elections::{ElectLeaderError, all_partitions};
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use crate::log::Epochs;
 use config::Settings;
@@ -95,10 +93,8 @@ impl fmt::Display for RecoveryOutcome {
     }
 }
 
-/// One result per partition. The outcome is `None` if the logs were not compared, because a
-/// broker's version cannot report its log.
-pub type UncleanElectionReply =
-    Vec<((String, i32), Result<Option<RecoveryOutcome>, ElectLeaderError>)>;
+/// One result per partition.
+pub type UncleanElectionReply = Vec<((String, i32), Result<RecoveryOutcome, ElectLeaderError>)>;
 
 /// Elects leaders by comparing the replicas' logs.
 ///
@@ -107,23 +103,19 @@ pub type UncleanElectionReply =
 pub struct UncleanRecovery<'a> {
     image: &'a Image,
     topic_settings: TopicSettings<'a>,
-    replication: ReplicationControl<'a>,
 }
 
 impl<'a> UncleanRecovery<'a> {
     pub(in crate::metadata) fn new(image: &'a Image, settings: &'a Settings) -> Self {
-        Self {
-            image,
-            topic_settings: TopicSettings::new(image, settings),
-            replication: ReplicationControl::new(image, settings),
-        }
+        Self { image, topic_settings: TopicSettings::new(image, settings) }
     }
 
-    /// Returns the replicas to query for their logs: if the partition has no leader, the live ones
-    /// that support the request.
+    /// Returns the replicas to query for their logs: the live ones, if the partition has no leader.
     pub fn replicas_to_compare(&self, partition: &Partition) -> Vec<BrokerId> {
-        let replicas = partition.replicas.iter().copied().filter(|_| partition.leader.is_none());
-        replicas.filter(|id| is_live(self.image, *id) && self.supports_log_reports(*id)).collect()
+        if partition.leader.is_some() {
+            return Vec::new();
+        }
+        partition.replicas.iter().copied().filter(|id| is_live(self.image, *id)).collect()
     }
 
     /// Whether [`Self::recover`] can elect a leader once the replicas have reported their logs.
@@ -199,22 +191,17 @@ impl<'a> UncleanRecovery<'a> {
         topic: &Topic,
         index: i32,
         reports: &[LogReport],
-    ) -> Result<(Partition, Option<RecoveryOutcome>), ElectLeaderError> {
+    ) -> Result<(Partition, RecoveryOutcome), ElectLeaderError> {
         let partition = topic.partition(index).ok_or(ElectLeaderError::UnknownPartition)?;
         let mut live = partition.replicas.iter().copied().filter(|id| is_live(self.image, *id));
-        if partition.leader.is_some() || !live.clone().all(|id| self.supports_log_reports(id)) {
-            return Ok((
-                self.replication.elect_leader(ElectionType::Unclean, topic, partition)?,
-                None,
-            ));
+        if partition.leader.is_some() {
+            return Err(ElectLeaderError::NotNeeded);
         }
         let current = self.current_reports(partition, reports);
         if let Some(id) = live.find(|id| !current.contains_key(id)) {
             return Err(ElectLeaderError::LogNotReported { id });
         }
-        let (next, outcome) =
-            self.elect_best(topic, index, &current).ok_or(ElectLeaderError::NoneAvailable)?;
-        Ok((next, Some(outcome)))
+        self.elect_best(topic, index, &current).ok_or(ElectLeaderError::NoneAvailable)
     }
 
     fn elect_best(
@@ -270,12 +257,6 @@ impl<'a> UncleanRecovery<'a> {
         }
     }
 
-    fn supports_log_reports(&self, id: BrokerId) -> bool {
-        self.image.broker(id).is_some_and(|it| {
-            supports_level(&it.features, METADATA_VERSION, LEVEL_UNCLEAN_RECOVERY)
-        })
-    }
-
     /// Returns the reports from unfenced replicas whose broker epoch and leader epoch are current.
     fn current_reports<'r>(
         &self,
@@ -292,30 +273,6 @@ impl<'a> UncleanRecovery<'a> {
         };
         reports.iter().filter(is_current).map(|it| (it.broker, it.log.as_ref())).collect()
     }
-}
-
-/// Lists the recovery state that a downgrade would lose: a description for each partition, and
-/// the record that discards it.
-pub(in crate::metadata) fn recovery_state_removals(image: &Image) -> Vec<(String, Record)> {
-    let mut state = Vec::new();
-    for topic in image.topics() {
-        for (index, current) in
-            (0..).zip(&topic.partitions).filter(|(_, current)| current.has_recovery_state())
-        {
-            let partition = Partition {
-                partition_epoch: current.partition_epoch + 1,
-                last_known_elr: Vec::new(),
-                truncations: Vec::new(),
-                ..current.clone()
-            };
-            let description = format!(
-                "{}-{index} has state from an unclean shutdown, an unclean election or a restore",
-                topic.name
-            );
-            state.push((description, Record::Partition { topic_id: topic.id, index, partition }));
-        }
-    }
-    state
 }
 
 /// The reported log of each replica of one partition, or `None` if that log cannot be opened.

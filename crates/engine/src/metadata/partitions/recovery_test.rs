@@ -7,10 +7,7 @@ use super::{ElectLeaderError, LogReport, LogReports, LogSummary, RecoveryOutcome
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::log::Epochs;
 use crate::metadata::invariants_test::{Cluster, parse_partition, registration};
-use crate::metadata::{
-    FeatureUpdate, Image, METADATA_VERSION, Partition, PartitionChangeCounts, Registration,
-    UpdateType, update_features,
-};
+use crate::metadata::{Image, Partition, PartitionChangeCounts, Registration};
 
 /// Builds a log summary from `(leader epoch, start offset)` entries and a log end offset.
 fn log(epochs: &[(i32, i64)], end: i64) -> LogSummary {
@@ -35,10 +32,7 @@ fn reports(cluster: &Cluster, logs: &[(i32, LogSummary)]) -> LogReports {
     [((cluster.image.topic("t").unwrap().id, 0), log_reports.collect())].into()
 }
 
-fn elect(
-    cluster: &mut Cluster,
-    reports: &LogReports,
-) -> Result<Option<RecoveryOutcome>, ElectLeaderError> {
+fn elect(cluster: &mut Cluster, reports: &LogReports) -> Result<RecoveryOutcome, ElectLeaderError> {
     cluster.run(|c| c.unclean_recovery().elect_unclean(None, reports, false)).remove(0).1
 }
 
@@ -108,18 +102,6 @@ fn a_requested_election_needs_a_current_report_from_every_live_replica() {
         let missing = ElectLeaderError::LogNotReported { id: BrokerId(2) };
         assert_eq!(elect(&mut cluster, &reports), Err(missing));
     }
-}
-
-#[test]
-fn election_uses_replica_order_if_a_broker_cannot_report_its_log() {
-    let mut cluster = Cluster::with_brokers(3).without_recovery();
-    let mut old = registration(2, 2);
-    old.features[0].max = 4;
-    cluster.run(|c| c.brokers().register_broker(old)).unwrap();
-    cluster.heartbeat(2);
-    cluster.set_partition("-/1,2,3/3");
-    assert_eq!(elect(&mut cluster, &LogReports::new()), Ok(None));
-    assert_eq!(cluster.partition_state(), "1/1,2,3/1");
 }
 
 #[test]
@@ -230,16 +212,4 @@ fn merged_truncations_never_report_a_higher_offset() {
         assert_eq!(it.truncated_since(it.truncation_epoch()), None);
         assert!(it.truncations.len() <= 8);
     }
-}
-
-#[test]
-fn only_an_unsafe_downgrade_discards_recovery_state() {
-    let mut cluster = after_power_loss("replicated", &[1, 2]);
-    let mut lower = |update| {
-        let update = FeatureUpdate { name: METADATA_VERSION.to_owned(), level: 4, update };
-        cluster.run(|c| update_features(c.image, &[update], false))
-    };
-    assert!(lower(UpdateType::SafeDowngrade).is_err());
-    lower(UpdateType::UnsafeDowngrade).unwrap();
-    assert!(cluster.image.to_records().iter().all(|record| record.level() <= 4));
 }

@@ -4,7 +4,7 @@
 use std::hint::black_box;
 use std::time::Duration;
 
-use super::{AlterPartition, ElectionType};
+use super::AlterPartition;
 use crate::ids::BrokerId;
 use crate::metadata::invariants_test::{Cluster, parse_partition};
 use crate::metadata::topic_settings::TopicSettings;
@@ -61,7 +61,7 @@ fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
         assert_eq!(decision.records.len(), count);
     };
     let elect = || {
-        let decision = controller.replication().elect_leaders(ElectionType::Preferred, None);
+        let decision = controller.replication().elect_preferred_leaders(None);
         assert_eq!(decision.records.len(), count);
     };
     let fence = || {

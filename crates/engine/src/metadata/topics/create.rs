@@ -8,11 +8,9 @@ use config::{ConfigDescription, ConfigError, Properties, Settings};
 use crate::ids::{BrokerId, TopicId};
 use crate::metadata::capacity::Disks;
 use crate::metadata::decision::Decision;
-use crate::metadata::features::LevelTooLow;
 use crate::metadata::image::{Image, NameHistory};
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::{TopicNameError, check_topic_name, metric_name};
-use crate::metadata::ownership::check_protection_level;
 use crate::metadata::partitions::{candidates_for, new_partitions, validate_assignment};
 use crate::metadata::placement::{assign_replicas, lead_in_rack, lead_with_room, placement_start};
 use crate::metadata::record::{Record, Resource};
@@ -112,9 +110,6 @@ pub enum CreateTopicError {
     /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A setting requires a higher level of `klamm.metadata.version`.
-    #[error(transparent)]
-    LevelTooLow(#[from] LevelTooLow),
 }
 
 /// The partitions, names and IDs that earlier topics of the same request have used.
@@ -195,7 +190,6 @@ impl TopicCreation<'_> {
         self.check_new_name(&topic.name, state)?;
         let overrides = overrides(&topic.configs)?;
         self.settings.validate_topic(&overrides)?;
-        check_protection_level(self.image, &overrides)?;
         let id = self.unused_id(topic.random_bits, state);
         let replicas = self.new_replicas(topic, id, disks)?;
         state.budget.reserve(replicas.len())?;

@@ -8,7 +8,6 @@ use wire::ownership::{Change, Object, ObjectKind};
 
 use crate::ids::{LeaderEpoch, TopicId};
 use crate::metadata::decision::Decision;
-use crate::metadata::features::{LEVEL_PROTECTION, LevelTooLow};
 use crate::metadata::image::{
     Deletion, FormerName, Image, NameHistory, Partition, Topic, deleted_name,
 };
@@ -53,9 +52,6 @@ pub enum DeleteTopicError {
     /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Maps to `POLICY_VIOLATION`. Erasing the topic would surprise whoever relies on the setting.
-    #[error("klamm.deleted.topic.retention.ms is set, but the topic cannot be kept: {0}")]
-    CannotKeep(#[from] LevelTooLow),
 }
 
 impl TopicDeletion<'_> {
@@ -109,7 +105,6 @@ impl TopicDeletion<'_> {
         if retention_ms == 0 || is_internal(&topic.name) || self.image.is_read_only_copy() {
             return Ok(erase_records(topic).into_iter().chain(release).collect());
         }
-        self.image.require_level(LEVEL_PROTECTION)?;
         let deletion = Deletion {
             deleted_at_ms: now_ms,
             retention_ms,

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use crate::ids::TopicId;
 use crate::metadata::invariants_test::{Cluster, new_topic};
 use crate::metadata::{
-    DeleteTopicError, Disks, FeatureUpdate, Image, METADATA_VERSION, NewTopic, Resource,
-    TopicChange, TopicRef, Undelete, UndeleteError, UpdateType, alter_owners, update_features,
+    DeleteTopicError, Disks, Image, NewTopic, Resource, TopicChange, TopicRef, Undelete,
+    UndeleteError, alter_owners,
 };
 
 fn cluster() -> Cluster {
@@ -78,15 +78,6 @@ fn deleting_an_acl_revokes_its_copy_in_a_deleted_topic() {
     }
 }
 
-fn lower_level(cluster: &mut Cluster) -> bool {
-    let update = FeatureUpdate {
-        name: METADATA_VERSION.to_owned(),
-        level: 7,
-        update: UpdateType::UnsafeDowngrade,
-    };
-    cluster.run(|c| update_features(c.image, &[update], false)).is_ok()
-}
-
 #[test]
 fn new_partitions_displace_no_deleted_topic() {
     let mut cluster = cluster();
@@ -146,7 +137,7 @@ fn a_topic_returns_with_its_protection_and_its_cleanup_policy() {
         previous_owner: None,
         may_adopt: true,
     };
-    cluster.run(|c| alter_owners(c.image, vec![claim])).unwrap();
+    cluster.run(|c| alter_owners(c.image, vec![claim]));
     delete(&mut cluster, "a", 0).unwrap();
     let settings = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
     let compacting = Undelete { id, name: "b".into(), settings, ..Undelete::default() };
@@ -175,21 +166,6 @@ fn a_quorum_recovery_starts_the_period_again() {
     let purged = [100, 119, 120]
         .map(|now_ms| cluster.run(|c| c.topic_deletion().purge_expired_topics(now_ms)).len());
     assert_eq!(purged, [0, 0, 1]);
-}
-
-#[test]
-fn the_level_is_lowered_only_if_older_versions_find_every_log() {
-    let mut cluster = cluster();
-    let id = create(&mut cluster, "a", 1, 1).unwrap();
-    delete(&mut cluster, "a", 0).unwrap();
-    assert!(!lower_level(&mut cluster));
-    undelete(&mut cluster, id, "b", false).unwrap();
-    assert!(!lower_level(&mut cluster));
-    delete(&mut cluster, "b", 0).unwrap();
-    undelete(&mut cluster, id, "a", false).unwrap();
-    assert!(lower_level(&mut cluster));
-    assert!(cluster.image.to_records().iter().all(|it| it.level() <= 7));
-    assert!(matches!(delete(&mut cluster, "a", 0), Err(DeleteTopicError::CannotKeep(_))));
 }
 
 proptest! {

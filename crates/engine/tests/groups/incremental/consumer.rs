@@ -196,8 +196,6 @@ fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
     }
     c.caller.available_bytes = 0;
     assert_eq!(c.heartbeat(&mut member("0")), Err(CoordinatorNotAvailable));
-    c.apply(&Record::Feature { name: GROUP_VERSION.into(), level: 0 });
-    assert_eq!(c.heartbeat(&mut member("0")), Err(UnsupportedVersion));
     assert_eq!((c.log.len(), c.groups.list().len()), (written, 1));
 }
 

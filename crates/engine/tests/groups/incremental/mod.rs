@@ -12,7 +12,7 @@ use std::time::Duration;
 use config::Settings;
 use engine::Token;
 use engine::group::*;
-use engine::metadata::{GROUP_VERSION, Image, Partition, Record, STREAMS_VERSION};
+use engine::metadata::{Image, Partition, Record};
 use engine::{LeaderEpoch, Now, TopicPartition};
 use wire::consumer_group_heartbeat::request::TopicPartitions;
 use wire::{ConsumerGroupHeartbeatRequest, Uuid};
@@ -46,11 +46,9 @@ impl Coordinator {
         let mut settings: config::Properties =
             delays.map(|it| (format!("group.{it}.ms"), "0".to_owned())).into();
         settings.extend(config::properties::parse(overrides).expect("valid syntax"));
-        let features = [GROUP_VERSION, STREAMS_VERSION]
-            .map(|name| Record::Feature { name: name.into(), level: 1 });
         let mut this = Self {
             groups: Groups::new(GroupConfig::default()),
-            image: Image::from_records(&features),
+            image: Image::default(),
             settings: Settings::resolve(settings).expect("valid settings"),
             log: Vec::new(),
             now: Now { wall_ms: 0, tick: Duration::ZERO },

@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use client::Admin;
-use client::admin::UpgradeType;
 
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::tiers::bucket::{TOPIC, assert_records, produce};
@@ -62,27 +60,17 @@ fn acknowledged_records_are_replayed_after_a_kill_or_a_power_loss() {
 }
 
 #[test]
-fn clean_stop_and_downgrade_leave_a_directory_for_older_versions() {
-    for is_downgrade in [false, true] {
-        run_with(8204, &SETTINGS, async |cluster| {
-            write_to_journals(cluster, &[1]).await;
-            if is_downgrade {
-                let admin = Admin::new(cluster.clients());
-                admin
-                    .update_feature("klamm.metadata.version", 6, UpgradeType::SafeDowngrade, false)
-                    .await
-                    .unwrap();
-            } else {
-                cluster.stop(1);
-            }
-            cluster.simulation.sleep(SETTLE_TIME).await;
-            cluster.power_loss(1);
-            assert_journal(cluster, false);
-            cluster.start(1);
-            assert_records(cluster, 0, 4).await;
-            assert_journal(cluster, !is_downgrade);
-        });
-    }
+fn a_clean_stop_leaves_no_journal() {
+    run_with(8204, &SETTINGS, async |cluster| {
+        write_to_journals(cluster, &[1]).await;
+        cluster.stop(1);
+        cluster.simulation.sleep(SETTLE_TIME).await;
+        cluster.power_loss(1);
+        assert_journal(cluster, false);
+        cluster.start(1);
+        assert_records(cluster, 0, 4).await;
+        assert_journal(cluster, true);
+    });
 }
 
 #[test]

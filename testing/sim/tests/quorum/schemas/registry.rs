@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::admin::UpgradeType;
 use futures_util::future::{join, join_all};
 
 use super::{ENABLED, get, leader_of, pause, register, schema};
@@ -90,21 +89,5 @@ fn schemas_are_restored_from_the_bucket() {
             }
             assert_eq!(register(cluster, 2, "payments").await, next);
         }
-    });
-}
-
-#[test]
-fn the_registry_is_read_only_without_its_feature_level() {
-    run_with(0, &ENABLED, async |cluster| {
-        cluster.wait_until_ready().await;
-        let id = register(cluster, 1, "orders").await.unwrap();
-        let admin = client::admin::Admin::new(cluster.clients());
-        let downgrade = |change| admin.update_feature("klamm.schema.version", 0, change, false);
-        let error = downgrade(UpgradeType::SafeDowngrade).await.unwrap_err().to_string();
-        assert!(error.contains("may have contexts"), "{error}");
-        downgrade(UpgradeType::UnsafeDowngrade).await.unwrap();
-        pause(cluster, 1).await;
-        assert_eq!(register(cluster, 2, "payments").await, None);
-        assert_eq!(register(cluster, 2, "orders").await, Some(id));
     });
 }

@@ -1,6 +1,5 @@
 //! ACL tests that need more than one request or broker. `e2e` has the matrix of all APIs.
 
-use client::admin::UpgradeType;
 use wire::create_topics::request::CreatableTopic;
 use wire::metadata::request::MetadataRequestTopic;
 use wire::{CreateTopicsRequest, DescribeTopicPartitionsRequest, FetchRequest};
@@ -93,10 +92,6 @@ fn deleting_an_acl_stops_an_open_fetch_session() {
             .await
             .unwrap();
         assert_eq!(first.responses[0].partitions[0].error_code, 0);
-        let downgrade = admin
-            .update_feature("klamm.metadata.version", 3, UpgradeType::UnsafeDowngrade, false)
-            .await;
-        assert!(downgrade.unwrap_err().to_string().contains("has ACLs"));
         assert_eq!(admin.delete_acls(&[acl.clone().into()]).await.unwrap(), [acl]);
         sleep_secs(cluster, 1).await;
         let next = connection

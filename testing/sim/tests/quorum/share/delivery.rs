@@ -1,6 +1,6 @@
 //! Tests of share group delivery: record locks, sessions, offset resets and limits.
 
-use client::admin::{GroupReset, UpgradeType};
+use client::admin::GroupReset;
 use wire::ShareFetchRequest;
 
 use super::*;
@@ -118,12 +118,6 @@ fn session_and_group_errors_have_kafkas_codes() {
             admin.delete_group(GROUP).await.unwrap();
             assert_eq!(join().await, None);
             assert!(admin.commit_offsets(GROUP, &offsets).await.is_err());
-            admin
-                .update_feature("share.version", 0, UpgradeType::UnsafeDowngrade, false)
-                .await
-                .unwrap();
-            sleep_secs(cluster, 1).await;
-            assert_eq!(join().await, Some(ErrorCode::UnsupportedVersion));
         },
     );
 }

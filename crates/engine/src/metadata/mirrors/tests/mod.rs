@@ -9,7 +9,7 @@ use super::*;
 use crate::metadata::image::{LinkHistory, Promotion};
 use crate::metadata::invariants_test::Cluster;
 use crate::metadata::record::Resource;
-use crate::metadata::{AlterConfigs, Capacities, alter_owners, update_features};
+use crate::metadata::{AlterConfigs, Capacities, alter_owners};
 
 fn request(operation: MirrorOperation, state: Option<MirrorState>) -> AlterMirror {
     let spec = MirrorSpec {
@@ -204,12 +204,6 @@ fn only_a_failover_overrides_the_managing_resource() {
 }
 
 #[test]
-fn mirrors_need_their_metadata_level() {
-    let refused = Cluster::with_brokers(1).without_recovery().alter(MirrorOperation::Create, None);
-    assert!(matches!(refused, Err(MirrorError::LevelTooLow(_))));
-}
-
-#[test]
 fn only_a_partition_that_contradicts_its_source_holds_back_a_shorter_retention() {
     for (reason, problems, retention) in [
         (StopReason::OvertakenByRetention, vec![], "5"),
@@ -248,7 +242,7 @@ fn a_teams_mirror_continues_only_the_platforms_topics_that_it_already_copies() {
         previous_owner: None,
         may_adopt: true,
     });
-    cluster.run(|it| alter_owners(it.image, claims.into())).unwrap();
+    cluster.run(|it| alter_owners(it.image, claims.into()));
     let mirror = cluster.image.mirror("m").unwrap();
     let may_copy =
         |name| mirror.check_change(&cluster.image, ObjectKind::Topic, name, Change::Adopt).is_ok();
@@ -366,10 +360,7 @@ fn an_adopted_topic_continues_from_the_later_of_the_two_links() {
             ..source_topic(1, 2, "1000")
         });
         assert_eq!(cluster.link().common_end(0).unwrap().offset, expected);
-        assert!(
-            !cluster.link().may_append(&cluster.image, 0, 0, false),
-            "its leader has to check that first"
-        );
+        assert!(!cluster.link().may_append(0, 0, false), "its leader has to check that first");
     }
 }
 
@@ -402,8 +393,7 @@ fn a_source_cannot_send_dead_letters_outside_the_mirrors_scope() {
 }
 
 #[test]
-fn the_history_survives_its_encoding_and_a_downgrade_discards_it() {
-    use crate::metadata::{FeatureUpdate, METADATA_VERSION, UpdateType};
+fn the_history_survives_its_encoding() {
     let mut cluster = Cluster::mirroring();
     cluster.sync_group("dlq.g");
     cluster.follow_again();
@@ -413,21 +403,18 @@ fn the_history_survives_its_encoding_and_a_downgrade_discards_it() {
     cluster.repair();
     cluster.stop_at(3);
     let records = cluster.image.to_records();
-    assert_eq!(records.iter().filter(|it| it.level() == LEVEL_MIRROR_HISTORY).count(), 3);
+    let has_history = |record: &Record| match record {
+        Record::Mirror { mirror: Some(it), .. } => it.history != Default::default(),
+        Record::MirrorLink { link: Some(it), .. } => it.history != Default::default(),
+        other => matches!(other, Record::FormerMirror { .. }),
+    };
+    assert_eq!(records.iter().filter(|it| has_history(it)).count(), 3);
     for record in records {
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
         assert!((0..bytes.len()).all(|end| Record::decode(&bytes[..end]).is_err()));
         assert_eq!(Record::decode(&bytes), Ok(record));
     }
-    let update = FeatureUpdate {
-        name: METADATA_VERSION.to_owned(),
-        level: LEVEL_MIRRORS,
-        update: UpdateType::SafeDowngrade,
-    };
-    cluster.run(|it| update_features(it.image, &[update], false)).unwrap();
-    cluster.sync(source_topic(1, 3, "2000"));
-    assert!(cluster.image.to_records().iter().all(|it| it.level() <= LEVEL_MIRRORS));
 }
 
 #[test]
