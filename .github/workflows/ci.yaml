@@ -1,4 +1,4 @@
-# Runs the full test suite on Linux, the README's commands on macOS, and the image on Docker and kind.
+# Runs the default stages of the test suite on Linux, the README's commands on macOS, and the image on Docker and kind.
 name: ci
 on:
   push: { branches: [main] }
@@ -10,17 +10,17 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm]
-        # Together these are all stages of `cargo xtask test`, which a test of xtask checks.
+        # Together these are the default stages of `cargo xtask test`, which a test of xtask checks.
         stages:
           - format tidy codegen scripts alerts lint
-          - build unit slow portable tools
+          - build unit slow tools
           - simulate
-          - clients pages
-          - kubernetes
+          - processes readme
+          - scenario
     runs-on: ${{ matrix.os }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
         with: { cache: "test ${{ matrix.stages }}" }
       # Network namespaces, cgroups and the Kubernetes testbed need root.
@@ -32,14 +32,14 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: cargo test
       - run: cargo clippy --workspace --all-targets
   image:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: sudo apt-get update && sudo apt-get install --yes kcat
       - run: scripts/check-image-cache.sh
       - name: Build the image
@@ -50,10 +50,10 @@ jobs:
           docker run --rm "$image" --version | grep "${GITHUB_SHA::12}"
       - name: Run it with Docker and Compose
         run: scripts/check-image.sh
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
         with: { version: v4.2.0 }
       - uses: helm/kind-action@v1
-        with: { version: v0.31.0, cluster_name: kind, kubectl_version: v1.34.3 }
+        with: { version: v0.34.0, cluster_name: kind, kubectl_version: v1.38.0 }
       - run: e2e/kube/checks/chart-rendering.sh
       - name: Install with Helm, and send a record
         run: |
@@ -71,6 +71,6 @@ jobs:
   supply-chain:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: EmbarkStudios/cargo-deny-action@v2
-      - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
+      - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12

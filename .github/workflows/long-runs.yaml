@@ -34,6 +34,7 @@ jobs:
             arguments: --workload copies --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}2000
           - name: simulate
             arguments: --via-bucket --brokers 3 --jobs 4 --seeds ${{ github.run_number }}00000..${{ github.run_number }}20000
+          - { name: test, arguments: --all }
           - { name: test, arguments: scheduled }
           - { name: check, arguments: dashboards }
           - { name: check, arguments: dashboards --alerts }
@@ -62,7 +63,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         # The upgrade scenarios build earlier releases.
         with: { fetch-depth: 0 }
       - uses: ./.github/actions/setup
@@ -94,6 +95,6 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: fuzz/run 900
       - run: fuzz/run 900 schemas

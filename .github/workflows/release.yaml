@@ -11,18 +11,18 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag is the version
         if: github.ref_type == 'tag'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: cargo xtask dist --repository "ghcr.io/${GITHUB_REPOSITORY,,}" --output dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: "${{ matrix.os }}", path: dist }
   macos:
     runs-on: macos-15
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # The runner has memory for two compilers.
       - run: cargo build --locked --profile shipped --package klamm --jobs 2
       - name: Pack the same files as `cargo xtask dist`
@@ -35,15 +35,15 @@ jobs:
           mkdir dist
           COPYFILE_DISABLE=1 tar -czf "dist/$archive" klamm LICENSE NOTICE manifests/laptop.yaml manifests/rewind.yaml kubectl-klamm
           (cd dist && shasum -a 256 "$archive" > SHA256SUMS)
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: macos, path: dist }
   quick-start:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: helm/kind-action@v1
-        with: { version: v0.31.0, kubectl_version: v1.34.3 }
+        with: { version: v0.34.0, kubectl_version: v1.38.0 }
       - run: scripts/demo.sh
   publish:
     if: github.ref_type == 'tag'
@@ -53,7 +53,7 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { path: parts }
       - name: Merge the architectures
         run: |
