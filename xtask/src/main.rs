@@ -45,14 +45,13 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the checks that a pull request must pass, or selected stages.
+    /// Run the checks that every change must pass, the whole suite, or selected stages.
     Test(suite::Args),
     /// Check the repository conventions: layers, sizes, names, handlers, dependencies.
     Tidy,
     Stats(stats::Args),
     Codegen(codegen::Args),
     /// Run many simulator seeds with an optimized build. The first build is slow.
-    #[command(alias = "storm")]
     Simulate(ProgramArgs),
     Mutants(mutants::Args),
     Clients(clients::Args),

@@ -42,7 +42,7 @@ pub struct Scenario {
     pub name: &'static str,
     /// The longest time that the scenario may take.
     pub time_limit: Duration,
-    /// Whether the scenario is a smoke test, which runs for every change.
+    /// Whether the scenario is a smoke test, which `cargo xtask test --all` runs.
     pub is_smoke: bool,
     /// Whether the scenario needs the testbed, for example to inject node faults.
     pub needs_testbed: bool,

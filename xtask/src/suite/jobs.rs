@@ -19,10 +19,18 @@ const PORTABLE: &[&str] = &["storage/", "server/api"];
 /// The comment in a page whose commands run without Kubernetes.
 const LOCAL_PAGE: &str = "^<!-- test: local";
 
-/// The executable whose tests are queued one by one, as the `clients` stage.
+/// The executable whose tests are queued one by one, as the stages `processes` and `clients`.
 const END_TO_END: &str = "e2e/processes";
 
-/// Every change runs this scenario with Java and librdkafka, and these clients against one broker.
+/// Prefixes of the end-to-end tests of the log, replication, security and stored data. They are the stage `processes`.
+const CORE_TESTS: &[&str] = &[
+    "bad_input::", "bucket::", "compatibility::", "failover::", "kill9::", "log_format::", "mutated_frames::", "nemesis::", "security::",
+];
+
+/// The Kubernetes scenario that every change runs. It follows the README.
+const README_SCENARIO: &str = "88";
+
+/// The stage `clients` runs this scenario with Java and librdkafka, and these clients against one broker.
 const SCHEDULED_TESTS: [&str; 4] = [
     "clients::franz_go_passes_the_order_scenario_while_brokers_are_killed",
     "clients::kafka_go_passes_the_order_scenario_while_brokers_are_killed",
@@ -165,12 +173,16 @@ impl<'a> Jobs<'a> {
         )
     }
 
-    pub(super) fn kubernetes(&self) -> Job {
+    pub(super) fn kubernetes(&self) -> [Job; 2] {
         let needs = &[ROOT, "go", "containerd", "runc", "nft", "conntrack", "chrt", "strip"];
-        Job {
+        let job = |stage, name, arguments: &[&str]| Job {
             needs,
-            ..self.job("kubernetes", "smoke", Load::Exclusive, &self.xtask, &["e2e", "--smoke"])
-        }
+            ..self.job(stage, name, Load::Exclusive, &self.xtask, arguments)
+        };
+        [
+            job("scenario", README_SCENARIO, &["e2e", "--smoke", README_SCENARIO]),
+            job("kubernetes", "smoke", &["e2e", "--smoke"]),
+        ]
     }
 
     pub(super) fn build(&self, build: Build) -> Job {
@@ -213,7 +225,8 @@ impl<'a> Jobs<'a> {
                 jobs.push(portable);
             }
         }
-        jobs.extend([self.doc_tests(), self.kubernetes()]);
+        jobs.push(self.doc_tests());
+        jobs.extend(self.kubernetes());
         Ok(jobs)
     }
 
@@ -252,8 +265,9 @@ impl<'a> Jobs<'a> {
                 .current_dir(self.root),
         )?;
         let jobs = files.lines().map(|file| {
+            let stage = if file == "README.md" { "readme" } else { "pages" };
             let mut job =
-                self.job("pages", file, Load::Busy, self.binaries.join("e2e"), &["pages", file]);
+                self.job(stage, file, Load::Busy, self.binaries.join("e2e"), &["pages", file]);
             job.command.env("KLAMM_BIN", self.klamm());
             job
         });
@@ -268,7 +282,7 @@ impl<'a> Jobs<'a> {
         names.sort_by_key(|name| rank(name));
         let jobs = names.into_iter().map(|name| {
             let load = LOADS.get(rank(name)).map_or(Load::Busy, |(_, load)| *load);
-            let stage = if SCHEDULED_TESTS.contains(&name) { SCHEDULED } else { "clients" };
+            let stage = if SCHEDULED_TESTS.contains(&name) { SCHEDULED } else if CORE_TESTS.iter().any(|prefix| name.starts_with(prefix)) { "processes" } else { "clients" };
             let mut job = self.test(stage, name, load, tests);
             job.command.args(["--include-ignored", "--exact", name]).env("KLAMM_BIN", self.klamm());
             job

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: everything that a pull request must pass (ADR 0020).
+//! `cargo xtask test`: what every change must pass, and with `--all` the whole suite (ADR 0020).
 //!
 //! It extends the build of `cargo test`. Each stage contributes jobs to a queue, and all of them run even if some fail.
 //! Builds are jobs too, so the source checks run beside the first build, and tests that wait beside the second.
@@ -15,43 +15,28 @@ use std::sync::LazyLock;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::PossibleValuesParser;
 
 use jobs::{Build, Jobs};
 use queue::{Job, Outcome};
 use report::Report;
 
-const STAGES: [&str; 16] = [
-    "format",
-    "tidy",
-    "codegen",
-    "scripts",
-    "alerts",
-    "build",
-    "lint",
-    "unit",
-    "slow",
-    "portable",
-    "tools",
-    "simulate",
-    "clients",
-    "pages",
-    "kubernetes",
-    SCHEDULED,
+/// The stages that every change must pass.
+const DEFAULT_STAGES: [&str; 14] = [
+    "format", "tidy", "codegen", "scripts", "alerts", "build", "lint", "unit", "slow", "tools", "simulate", "processes", "readme", "scenario",
 ];
 
-/// The stages that need the unoptimized build.
-const WORKSPACE_STAGES: [&str; 9] =
-    ["build", "unit", "slow", "portable", "tools", "clients", "pages", "kubernetes", SCHEDULED];
+/// The stages that `--all` adds.
+const FURTHER_STAGES: [&str; 4] = ["portable", "clients", "pages", "kubernetes"];
 
 /// The stage that runs only if it is named, as in the scheduled workflow.
 const SCHEDULED: &str = "scheduled";
 
-/// Accepts the names in [`STAGES`], and `storm` as an alias of `simulate`.
-fn stage_parser() -> impl TypedValueParser<Value = String> {
-    let names = STAGES.map(PossibleValue::new).into_iter();
-    PossibleValuesParser::new(names.chain([PossibleValue::new("storm").hide(true)]))
-        .map(|name| if name == "storm" { "simulate".to_owned() } else { name })
+/// The stages that do without the unoptimized build.
+const SOURCE_STAGES: [&str; 7] = ["format", "tidy", "codegen", "scripts", "alerts", "lint", "simulate"];
+
+fn stages() -> impl Iterator<Item = &'static str> {
+    DEFAULT_STAGES.into_iter().chain(FURTHER_STAGES).chain([SCHEDULED])
 }
 
 /// A part of the name of each test that only [`timings`] runs.
@@ -64,10 +49,13 @@ const ROOT: &str = "root";
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Run only these stages.
-    #[arg(value_parser = stage_parser())]
+    #[arg(value_parser = PossibleValuesParser::new(stages()))]
     stages: Vec<String>,
+    /// Also run all clients, all pages of the manual, and the Kubernetes smoke tests.
+    #[arg(long, conflicts_with = "stages")]
+    all: bool,
     /// Leave out a stage. `unit` is what `cargo test` runs.
-    #[arg(long, value_name = "STAGE", value_parser = stage_parser())]
+    #[arg(long, value_name = "STAGE", value_parser = PossibleValuesParser::new(stages()))]
     skip: Vec<String>,
     /// Number of simulator seeds to run.
     #[arg(long, default_value_t = 60)]
@@ -80,23 +68,34 @@ pub(crate) struct Args {
     slots: Option<u16>,
 }
 
+impl Args {
+    fn selects(&self, stage: &str) -> bool {
+        let is_in = |stages: &[String]| stages.iter().any(|it| it == stage);
+        if is_in(&self.skip) {
+            return false;
+        }
+        if !self.stages.is_empty() {
+            return is_in(&self.stages);
+        }
+        DEFAULT_STAGES.contains(&stage) || (self.all && FURTHER_STAGES.contains(&stage))
+    }
+}
+
 /// Runs the selected stages and reports all failures.
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
-    let is_selected = |stage: &str| {
-        let is_in = |stages: &[String]| stages.iter().any(|it| it == stage);
-        ((args.stages.is_empty() && stage != SCHEDULED) || is_in(&args.stages))
-            && !is_in(&args.skip)
-    };
+    let is_selected = |stage: &str| args.selects(stage);
     let cores = std::thread::available_parallelism()?.get();
     let slots = args.slots.map_or(2 * cores + 1, usize::from);
     let mut report = Report::new(std::env::var("CI").is_ok_and(|ci| ci == "true"));
     let jobs = Jobs::new(root)?;
     // The first build of the testbed is long, so it uses whatever CPU the earlier stages leave.
-    let has_testbed = is_selected("kubernetes") && jobs.kubernetes().missing().is_empty();
+    let has_testbed = jobs.kubernetes().iter().any(|job| is_selected(job.stage) && job.missing().is_empty());
     let _testbed =
         has_testbed.then(|| crate::e2e::build_testbed_in_background(root)).transpose()?;
     let selected = |mut jobs: Vec<Job>| {
         jobs.retain(|job| is_selected(job.stage));
+        // The smoke tests include the single scenario.
+        jobs.retain(|job| job.stage != "scenario" || !is_selected("kubernetes"));
         jobs
     };
     // Returns the tests of a build that has just succeeded.
@@ -118,7 +117,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
 
     // The tests start after the source checks, because concurrent Maven downloads corrupt the local repository.
     let mut first = selected(jobs.source_checks());
-    if WORKSPACE_STAGES.into_iter().any(is_selected) {
+    if stages().any(|stage| is_selected(stage) && !SOURCE_STAGES.contains(&stage)) {
         first.push(jobs.build(Build::Workspace));
     }
     let mut tests = Vec::new();
@@ -208,12 +207,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_workflow_runs_every_stage() {
+    fn the_workflow_runs_every_default_stage() {
         let workflow = include_str!("../../../.github/workflows/ci.yaml");
         let (_, list) = workflow.split_once("stages:\n").unwrap();
         let groups = list.lines().map_while(|line| line.trim_start().strip_prefix("- "));
         let mut actual: Vec<&str> = groups.flat_map(str::split_whitespace).collect();
-        let mut expected: Vec<&str> = STAGES.into_iter().filter(|it| *it != SCHEDULED).collect();
+        let mut expected: Vec<&str> = DEFAULT_STAGES.to_vec();
         actual.sort_unstable();
         expected.sort_unstable();
         assert_eq!(actual, expected);

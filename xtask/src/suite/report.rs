@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Instant;
 
-use super::STAGES;
 use super::queue::Outcome;
+use super::stages;
 
 /// Keywords in the reason for a skip, and how to install the missing tool.
 const HINTS: &[(&[&str], &str)] = &[
@@ -78,7 +78,7 @@ fn passed_tests(line: &str) -> Option<usize> {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\nFrom each stage's first job to its last; stages overlap:")?;
-        for stage in STAGES {
+        for stage in stages() {
             let jobs = self.times.iter().filter(|it| it.0 == stage);
             if let Some((first, last)) =
                 jobs.clone().map(|it| it.1).min().zip(jobs.map(|it| it.2).max())

@@ -11,10 +11,10 @@ use e2e::kube::{self, Environment, Scenario, scenarios};
 #[command(bin_name = "cargo xtask e2e")]
 pub(super) struct Args {
     /// The numbers of the scenarios to run. Defaults to all.
-    #[arg(value_name = "NUMBER", conflicts_with = "smoke")]
+    #[arg(value_name = "NUMBER")]
     numbers: Vec<u32>,
-    /// Run only the smoke tests, without the invariant checks, which wait for a minute after each
-    /// scenario.
+    /// Use the unoptimized build, and skip the invariant checks, which wait for a minute after each
+    /// scenario. Without numbers, run the smoke tests.
     #[arg(long)]
     smoke: bool,
     /// Skip the invariant checks, which take over a minute per scenario. A full run does not reuse
@@ -91,9 +91,9 @@ fn select_scenarios(args: &Args) -> Result<Vec<&'static Scenario>> {
     let known: BTreeSet<u32> = all.iter().map(|it| it.number).collect();
     let unknown: Vec<&u32> = args.numbers.iter().filter(|it| !known.contains(it)).collect();
     ensure!(unknown.is_empty(), "unknown scenarios {unknown:?}; hint: --list shows all");
-    let is_selected = |it: &&Scenario| match () {
-        () if args.smoke => it.is_smoke,
-        () => args.numbers.is_empty() || args.numbers.contains(&it.number),
+    let is_selected = |it: &&Scenario| match args.numbers.is_empty() {
+        true => it.is_smoke || !args.smoke,
+        false => args.numbers.contains(&it.number),
     };
     Ok(all.into_iter().filter(is_selected).collect())
 }
