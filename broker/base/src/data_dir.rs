@@ -147,11 +147,8 @@ impl DataDir {
         let has_copy = disk.exists(&path.join(IDENTITY_COPY_FILE)) && LogDir::was_used(disk, path);
         let (cluster_id, directory) = if disk.exists(&file) || has_copy {
             let identity = Identity::read(disk, path, &file)?;
-            identity.check(
-                path,
-                node,
-                cluster_id.filter(|_| clone_of != Some(&identity.cluster_id)),
-            )?;
+            let becomes_clone = clone_of == Some(&identity.cluster_id);
+            identity.check(path, node, if becomes_clone { None } else { cluster_id })?;
             // Without the quorum's files, the node could vote twice in a term or form a cluster
             // without topics.
             if LogDir::was_used(disk, path) && !disk.exists(&path.join(METADATA_DIR)) {

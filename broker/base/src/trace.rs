@@ -131,7 +131,8 @@ impl Tracer {
     ) {
         let is_slow =
             self.slow_threshold.get().is_some_and(|threshold| outcome.duration >= threshold);
-        let collector = collector.filter(|_| is_slow || outcome.is_failed || trace.is_sampled);
+        let collector =
+            if is_slow || outcome.is_failed || trace.is_sampled { collector } else { None };
         if !is_slow && collector.is_none() && !tracing::enabled!(Level::TRACE) {
             return;
         }

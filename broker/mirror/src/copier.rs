@@ -162,8 +162,9 @@ impl Copier {
         progress.is_verified =
             entry.state == CopyState::Copying && may_append && !entry.needs_recount;
         progress.needs_recount = entry.needs_recount;
-        if let Some(checked) =
-            entry.checked_epoch.filter(|_| entry.state.is_appending() && !may_append)
+        if let Some(checked) = entry.checked_epoch
+            && entry.state.is_appending()
+            && !may_append
         {
             progress.awaits_source_epoch = true;
             progress.source_epoch = checked.epoch;
@@ -245,9 +246,9 @@ impl Copier {
         let node = &self.replicas.node;
         let topics: BTreeSet<_> =
             self.entries.borrow().values().map(|it| it.topic.to_string()).collect();
-        let Some(mirror) =
-            node.state().image.mirror(&self.name).filter(|_| !topics.is_empty()).cloned()
-        else {
+        let mirror =
+            if topics.is_empty() { None } else { node.state().image.mirror(&self.name).cloned() };
+        let Some(mirror) = mirror else {
             self.source.take();
             return Ok(());
         };

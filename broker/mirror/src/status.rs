@@ -18,6 +18,9 @@ use wire::mirror::{Problem, ProblemReason};
 
 use super::{Mirrors, lock};
 
+/// In a description, stands for an offset, a lag or a time that is not known.
+const UNKNOWN: i64 = -1;
+
 /// How many problems with the same reason are listed.
 const PROBLEMS_PER_REASON: usize = 10;
 
@@ -60,9 +63,12 @@ impl Mirrors {
         name: Option<&str>,
         include_topics: bool,
     ) -> Vec<DescribedMirror> {
+        if !node.leadership().is_active {
+            return Vec::new();
+        }
         let state = node.state();
         let now_ms = node.now().wall_ms;
-        let mirrors = state.image.mirrors().filter(|_| node.leadership().is_active);
+        let mirrors = state.image.mirrors();
         let describe = |(name, mirror): (&Arc<str>, &Arc<Mirror>)| {
             let status = lock(&self.statuses).get(name).cloned().unwrap_or_default();
             let mut described = lock(&status).describe(&state.image, name, mirror, now_ms);
@@ -167,17 +173,21 @@ impl Status {
             partition_count: count(partitions().count()),
             stopped_partitions: count(partitions().filter(|it| it.stop_reason.is_some()).count()),
             copied_records: partitions().map(|it| it.end_offset.max(0)).sum(),
-            lag_records: if is_active && is_measured { lag_records } else { -1 },
-            lag_ms: partitions().map(|it| it.lag_ms).max().filter(|_| is_active).unwrap_or(-1),
-            remaining_ms: self
-                .remaining
-                .filter(|_| mirror.state.is_copying())
-                .map_or(-1, |it| it.as_millis() as i64),
+            lag_records: if is_active && is_measured { lag_records } else { UNKNOWN },
+            lag_ms: if is_active {
+                partitions().map(|it| it.lag_ms).max().unwrap_or(UNKNOWN)
+            } else {
+                UNKNOWN
+            },
+            remaining_ms: match self.remaining {
+                Some(remaining) if mirror.state.is_copying() => remaining.as_millis() as i64,
+                _ => UNKNOWN,
+            },
             group_count: count(self.group_count),
-            groups_age_ms: self
-                .groups_as_of_ms
-                .filter(|_| is_active)
-                .map_or(-1, |it| (now_ms - it).max(0)),
+            groups_age_ms: match self.groups_as_of_ms {
+                Some(as_of_ms) if is_active => (now_ms - as_of_ms).max(0),
+                _ => UNKNOWN,
+            },
             late_records: self
                 .late_writes
                 .values()
@@ -206,14 +216,16 @@ impl Status {
             };
             MirroredPartition {
                 index,
-                end_offset: end.unwrap_or(-1),
-                source_end_offset: lag.and_then(|it| it.source_end).unwrap_or(-1),
-                lag_ms: lag.filter(|_| link.promotion.is_none()).map_or(-1, |it| it.millis(now_ms)),
-                stop_reason: link
-                    .stopped
-                    .get(&index)
-                    .filter(|_| link.promotion.is_none())
-                    .map(|it| it.name().into()),
+                end_offset: end.unwrap_or(UNKNOWN),
+                source_end_offset: lag.and_then(|it| it.source_end).unwrap_or(UNKNOWN),
+                lag_ms: match lag {
+                    Some(lag) if link.promotion.is_none() => lag.millis(now_ms),
+                    _ => UNKNOWN,
+                },
+                stop_reason: match link.stopped.get(&index) {
+                    Some(reason) if link.promotion.is_none() => Some(reason.name().into()),
+                    _ => None,
+                },
                 ..Default::default()
             }
         };

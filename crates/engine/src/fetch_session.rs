@@ -308,11 +308,10 @@ impl FetchSessions {
             return Ok(FetchPlan { partitions: request.partitions, kind });
         }
         let session_id = request.session_id;
-        let session = self
-            .sessions
-            .get_mut(&session_id)
-            .filter(|_| !is_foreign)
-            .ok_or(SessionError::IdNotFound)?;
+        if is_foreign {
+            return Err(SessionError::IdNotFound);
+        }
+        let session = self.sessions.get_mut(&session_id).ok_or(SessionError::IdNotFound)?;
         if session.epoch != request.epoch {
             return Err(SessionError::InvalidEpoch);
         }

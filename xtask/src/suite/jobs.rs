@@ -24,7 +24,15 @@ const END_TO_END: &str = "e2e/processes";
 
 /// Prefixes of the end-to-end tests of the log, replication, security and stored data. They are the stage `processes`.
 const CORE_TESTS: &[&str] = &[
-    "bad_input::", "bucket::", "compatibility::", "failover::", "kill9::", "log_format::", "mutated_frames::", "nemesis::", "security::",
+    "bad_input::",
+    "bucket::",
+    "compatibility::",
+    "failover::",
+    "kill9::",
+    "log_format::",
+    "mutated_frames::",
+    "nemesis::",
+    "security::",
 ];
 
 /// The Kubernetes scenario that every change runs. It follows the README.
@@ -282,7 +290,13 @@ impl<'a> Jobs<'a> {
         names.sort_by_key(|name| rank(name));
         let jobs = names.into_iter().map(|name| {
             let load = LOADS.get(rank(name)).map_or(Load::Busy, |(_, load)| *load);
-            let stage = if SCHEDULED_TESTS.contains(&name) { SCHEDULED } else if CORE_TESTS.iter().any(|prefix| name.starts_with(prefix)) { "processes" } else { "clients" };
+            let stage = if SCHEDULED_TESTS.contains(&name) {
+                SCHEDULED
+            } else if CORE_TESTS.iter().any(|prefix| name.starts_with(prefix)) {
+                "processes"
+            } else {
+                "clients"
+            };
             let mut job = self.test(stage, name, load, tests);
             job.command.args(["--include-ignored", "--exact", name]).env("KLAMM_BIN", self.klamm());
             job

@@ -23,7 +23,20 @@ use report::Report;
 
 /// The stages that every change must pass.
 const DEFAULT_STAGES: [&str; 14] = [
-    "format", "tidy", "codegen", "scripts", "alerts", "build", "lint", "unit", "slow", "tools", "simulate", "processes", "readme", "scenario",
+    "format",
+    "tidy",
+    "codegen",
+    "scripts",
+    "alerts",
+    "build",
+    "lint",
+    "unit",
+    "slow",
+    "tools",
+    "simulate",
+    "processes",
+    "readme",
+    "scenario",
 ];
 
 /// The stages that `--all` adds.
@@ -33,7 +46,8 @@ const FURTHER_STAGES: [&str; 4] = ["portable", "clients", "pages", "kubernetes"]
 const SCHEDULED: &str = "scheduled";
 
 /// The stages that do without the unoptimized build.
-const SOURCE_STAGES: [&str; 7] = ["format", "tidy", "codegen", "scripts", "alerts", "lint", "simulate"];
+const SOURCE_STAGES: [&str; 7] =
+    ["format", "tidy", "codegen", "scripts", "alerts", "lint", "simulate"];
 
 fn stages() -> impl Iterator<Item = &'static str> {
     DEFAULT_STAGES.into_iter().chain(FURTHER_STAGES).chain([SCHEDULED])
@@ -89,7 +103,8 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let mut report = Report::new(std::env::var("CI").is_ok_and(|ci| ci == "true"));
     let jobs = Jobs::new(root)?;
     // The first build of the testbed is long, so it uses whatever CPU the earlier stages leave.
-    let has_testbed = jobs.kubernetes().iter().any(|job| is_selected(job.stage) && job.missing().is_empty());
+    let has_testbed =
+        jobs.kubernetes().iter().any(|job| is_selected(job.stage) && job.missing().is_empty());
     let _testbed =
         has_testbed.then(|| crate::e2e::build_testbed_in_background(root)).transpose()?;
     let selected = |mut jobs: Vec<Job>| {

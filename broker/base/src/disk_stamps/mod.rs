@@ -249,7 +249,7 @@ impl DiskStamps {
     pub fn remember_loss(&self, peer: BrokerId, directory: Uuid) {
         let seen = &mut lock(&self.state).content.seen;
         if let Some(stamp) = seen.get_mut(&peer).filter(|it| it.directory == directory) {
-            stamp.count = i64::MAX;
+            stamp.count = DiskStamp::LOST;
         }
     }
 

@@ -283,7 +283,9 @@ where
                 // A client that reads responses is not idle, however long its request took.
                 self.last_active_at = clock.tick();
             }
-            if let Some(shard) = self.target_shard.filter(|_| is_flushed) {
+            if let Some(shard) = self.target_shard
+                && is_flushed
+            {
                 return Poll::Ready(Ok(shard));
             }
             let is_done = self.running.is_empty() && self.queued.is_empty();

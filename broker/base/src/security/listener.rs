@@ -40,8 +40,9 @@ impl Listener {
         settings: ListenerSecurity,
     ) -> Result<Self, Error> {
         let ListenerSecurity { name, protocol, config, .. } = &settings;
-        let mechanisms = list(&config.mechanisms).filter(|_| protocol.sasl).map(Mechanism::parse);
-        let mechanisms: Vec<Mechanism> = mechanisms.collect::<Result<_, _>>()?;
+        let names = if protocol.sasl { &config.mechanisms } else { "" };
+        let mechanisms: Vec<Mechanism> =
+            list(names).map(Mechanism::parse).collect::<Result<_, _>>()?;
         let mut static_users = BTreeMap::new();
         for &mechanism in &mechanisms {
             let Some(text) =
@@ -55,8 +56,8 @@ impl Listener {
                 .iter()
                 .filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password)));
             let hash = if let Mechanism::Scram(hash) = mechanism { hash } else { Hash::Sha512 };
-            for (user, password) in own.filter(|_| settings.is_inter_node).into_iter().chain(others)
-            {
+            let own = if settings.is_inter_node { own } else { None };
+            for (user, password) in own.into_iter().chain(others) {
                 if password.is_empty() {
                     return Err(Error::new(format!(
                         "sasl.jaas.config: the password of {user:?} is empty"

@@ -90,7 +90,8 @@ impl Security {
             self.peer_login = Some(Arc::new(login));
             UserName::from(user.as_str())
         } else {
-            let tls = listener.tls().filter(|_| listener.settings.config.client_auth != "none");
+            let tls =
+                if listener.settings.config.client_auth != "none" { listener.tls() } else { None };
             let certificate = tls.as_ref().and_then(|tls| tls.certificate.as_ref());
             certificate.map_or(Ok(ANONYMOUS.into()), |it| listener.mapping.apply(it))?
         };
@@ -159,7 +160,8 @@ impl Security {
 
     /// Returns the current TLS and SASL settings for connections to other nodes.
     pub fn inter_node_security(&self) -> ClientSecurity {
-        let tls = self.inter_broker.tls().filter(|_| self.migration() != Migration::Accept);
+        let tls =
+            if self.migration() != Migration::Accept { self.inter_broker.tls() } else { None };
         ClientSecurity { tls, login: self.peer_login.clone(), server_name: None }
     }
 

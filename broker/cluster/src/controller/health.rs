@@ -67,7 +67,11 @@ pub(super) fn on_report(active: &ActiveController, id: BrokerId, epoch: i64, rep
 pub(super) fn cluster_wall_ms(active: &ActiveController) -> Option<i64> {
     let (node, metadata) = (&active.node, active.node.state());
     let agreed = state(active)?.tracker.cluster_wall_ms(&metadata.image, node.world.clock.tick());
-    agreed.or(node.health.clock.cluster_wall_ms()).filter(|_| metadata.image.brokers().count() > 1)
+    if metadata.image.compares_clocks() {
+        agreed.or(node.health.clock.cluster_wall_ms())
+    } else {
+        None
+    }
 }
 
 /// Whether node `from` has just reported that `to` answers its probes.

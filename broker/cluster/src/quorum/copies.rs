@@ -14,7 +14,7 @@
 use std::time::Duration;
 
 use broker_base::disk_stamps::CopyError;
-use wire::private::stamps::Stamps;
+use wire::private::stamps::{DiskStamp, Stamps};
 
 use super::Core;
 use super::formation::{HELLO_TIMEOUT, Hello};
@@ -101,7 +101,7 @@ async fn ask_leader(core: &Core) -> Outcome {
 async fn compare_with_leader(core: &Core, leader: u64) -> Result<Outcome, PeerError> {
     let registered = core.registered_address(leader);
     // Stored metadata may be a copy's, and then has the addresses of the original cluster.
-    let configured = core.voters.get(&leader).filter(|_| !core.log.is_empty()).cloned();
+    let configured = if core.log.is_empty() { None } else { core.voters.get(&leader).cloned() };
     let address = configured.or_else(|| core.address_of(leader));
     let address = address.ok_or(PeerError::NoAddress(leader))?;
     let other_address = registered.filter(|it| *it != address);
@@ -146,8 +146,8 @@ async fn compare_with_leader(core: &Core, leader: u64) -> Result<Outcome, PeerEr
 
 /// Whether the leader has seen a new stamp of a running process between its two answers.
 fn has_advanced(first: &Stamps, later: &Stamps) -> bool {
-    // This count only records a loss.
-    later.seen.is_some_and(|it| it.count != i64::MAX) && later.seen != first.seen
+    // The leader sets `LOST` itself, so that value does not show that the original still runs.
+    later.seen.is_some_and(|stamp| stamp.count != DiskStamp::LOST) && later.seen != first.seen
 }
 
 async fn greet(

@@ -109,7 +109,9 @@ fn decide_action(
     let responses = || peers.iter().filter_map(|(id, hello)| Some((*id, hello.as_ref()?)));
     let non_empty = responses().filter(|(_, hello)| !hello.is_empty);
     let newest = non_empty.max_by_key(|(id, it)| (it.lineage.recoveries, Reverse(*id)));
-    if let Some((successor, newest)) = newest.filter(|_| !local.is_empty) {
+    if let Some((successor, newest)) = newest
+        && !local.is_empty
+    {
         match local.lineage.relation_of(newest.lineage) {
             Relation::Newer => return FormationAction::Rejoin { successor },
             Relation::Conflicting => return FormationAction::RecoveredTwice { other: successor },
@@ -374,7 +376,7 @@ async fn poll_voters(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<Blocked
             });
         }
         FormationAction::MajorityLost { surviving_node, lost } => {
-            let dir = core.lineage_store.data_dir().filter(|_| surviving_node == local_id);
+            let dir = if surviving_node == local_id { core.lineage_store.data_dir() } else { None };
             let reason = majority_lost_message(surviving_node, &lost, dir);
             return Some(BlockedReason { reason, is_lost: true });
         }

@@ -50,7 +50,7 @@ impl Leadership {
         let failure = failure.map(|fatal| fatal.to_string().into());
         let failure = core.lineage_store.superseded_reason().or(failure);
         let leader = if core.has_leader_contact() {
-            metrics.current_leader.filter(|_| is_running).map(broker_id_of)
+            if is_running { metrics.current_leader.map(broker_id_of) } else { None }
         } else {
             // Other nodes may not know yet that this node is no longer the leader.
             core.observed_leader.get().filter(|id| *id != core.identity.node)

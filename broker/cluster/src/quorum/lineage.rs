@@ -212,7 +212,10 @@ impl LineageStore {
 
     /// Returns the error to report if this node's lineage is superseded.
     pub(super) fn superseded_reason(&self) -> Option<Arc<str>> {
-        let id = self.successor.get().filter(|_| self.is_superseded.get())?;
+        if !self.is_superseded.get() {
+            return None;
+        }
+        let id = self.successor.get()?;
         let reason = format!(
             "node {id} reports that the quorum was recovered, and this node's metadata predates \
              the recovery; hint: restart this node to move the old metadata aside and rejoin"

@@ -221,7 +221,7 @@ impl LogStore {
             let mut state = self.0.state.borrow_mut();
             state.reserved = reserved;
             // More entries may have been appended during the sync.
-            state.unsynced_from = next.filter(|_| state.next_index() > next);
+            state.unsynced_from = if state.next_index() > next { next } else { None };
         });
         for callback in callbacks {
             callback.io_completed(result.as_ref().copied().map_err(clone_error));

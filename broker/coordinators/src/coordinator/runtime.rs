@@ -319,7 +319,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     fn warn_if_memory_is_low(&self, active: &mut Active<S>, now: Now) {
         let budgets = [&self.memory, &self.retained_memory];
         let low = budgets.into_iter().find(|it| it.total() > 0 && it.used() >= it.total() / 4 * 3);
-        if let Some(budget) = low.filter(|_| now.tick >= active.memory_warning_at) {
+        if let Some(budget) = low
+            && now.tick >= active.memory_warning_at
+        {
             active.memory_warning_at = now.after(MEMORY_WARNING_INTERVAL);
             tracing::warn!(
                 used = budget.used(),
@@ -559,7 +561,10 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 continue;
             }
             let mut active = self.active.borrow_mut();
-            let Some(active) = active.as_mut().filter(|_| !self.has_panicked.get()) else { return };
+            if self.has_panicked.get() {
+                return;
+            }
+            let Some(active) = active.as_mut() else { return };
             active.state.on_metadata(&self.log.metadata());
             self.resume_timers(&mut active.state, now);
             let deleted_topics = self.deleted_topics.take();

@@ -228,7 +228,9 @@ impl Registry {
             let changes = RefCell::new(Vec::new());
             let context = Context {
                 allows: &|action, subject| {
-                    if let Some(subject) = subject.filter(|_| action != Action::Read) {
+                    if let Some(subject) = subject
+                        && action != Action::Read
+                    {
                         let change =
                             if action == Action::Delete { Change::Delete } else { Change::Adopt };
                         changes

@@ -209,7 +209,10 @@ impl Registry {
             (batch, findings) = blocking(&*self.node.world.tasks, Pool::Schemas, work).await;
             steps += findings.steps;
             // One invalid record decides the outcome.
-            let Some(next) = findings.resume_at.filter(|_| findings.invalid_records == 0) else {
+            if findings.invalid_records > 0 {
+                return (batch, findings);
+            }
+            let Some(next) = findings.resume_at else {
                 return (batch, findings);
             };
             if steps > BATCH_STEPS_MAX {

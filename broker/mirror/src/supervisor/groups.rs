@@ -154,7 +154,8 @@ impl Supervisor {
         let imports = imports.filter(|import| !import.group.offsets.is_empty()).collect();
         self.store_offsets(imports, state).await;
 
-        let awaited = state.held.awaited(&dependencies).filter(|_| !latest.by_group.is_empty());
+        let awaited =
+            if latest.by_group.is_empty() { None } else { state.held.awaited(&dependencies) };
         progress.awaited = awaited.cloned();
         let blockage = match (awaited, sibling) {
             (Some(name), _) if progress.partitions[name].fault().is_some() => {
@@ -185,7 +186,9 @@ impl Supervisor {
         status.group_count = latest.by_group.len();
         status.known_groups =
             state.groups.iter().map(|(id, group)| (id.clone(), group.is_share)).collect();
-        if let Some(released) = released.filter(|_| is_complete) {
+        if let Some(released) = released
+            && is_complete
+        {
             status.groups_as_of_ms = Some(released.asked_ms);
         }
     }
@@ -212,7 +215,7 @@ impl Supervisor {
             };
             let mut evidence = GroupEvidence {
                 has_members: listed.has_members == Some(true),
-                dead_letter_topic: self.dead_letter_topic(&id).filter(|_| listed.is_share),
+                dead_letter_topic: if listed.is_share { self.dead_letter_topic(&id) } else { None },
                 ..Default::default()
             };
             evidence.problem = offsets.as_ref().err().map(|error| not_copied(&id, explain(error)));

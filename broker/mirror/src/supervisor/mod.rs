@@ -51,13 +51,13 @@ pub async fn supervise(active: &Arc<ActiveController>, shared: &Arc<Mirrors>) {
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         let is_active = leaderships.borrow_and_update().is_active;
-        let current = |name: &str| state.image.mirror(name).filter(|_| is_active);
+        let current = |name: &str| if is_active { state.image.mirror(name) } else { None };
         running.retain(|name, (started, _)| {
             current(name).is_some_and(|mirror| mirror.has_same_task(started))
         });
         lock(&shared.statuses).retain(|name, _| current(name).is_some());
-        for (name, mirror) in state.image.mirrors().filter(|_| is_active) {
-            if running.contains_key(name) {
+        for (name, mirror) in state.image.mirrors() {
+            if !is_active || running.contains_key(name) {
                 continue;
             }
             // The patterns were compiled when they were stored.

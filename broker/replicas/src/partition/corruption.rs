@@ -9,10 +9,11 @@ impl Partition {
     /// Records a corrupt batch in the segment with base offset `from`. Returns whether the log will
     /// be refetched from that offset. A partition's only replica keeps its log.
     pub(crate) fn mark_corrupt(&mut self, from: Offset) -> bool {
-        self.corrupt_segment = self
-            .corrupt_segment
-            .max(Some(from))
-            .filter(|_| self.settings.partition_state.replicas.len() == 1);
+        self.corrupt_segment = if self.settings.partition_state.replicas.len() == 1 {
+            self.corrupt_segment.max(Some(from))
+        } else {
+            None
+        };
         if !self.is_attached() || self.settings.partition_state.replicas.len() == 1 {
             return false;
         }

@@ -96,7 +96,10 @@ impl Partition {
         let is_current = request.fetch_offset == self.log.state().end()
             && !self.jobs.has_write_task()
             && request.current_leader_epoch == self.settings.partition_state.leader_epoch.0;
-        let Some(follower_state) = self.role.fetching().filter(|_| is_current) else {
+        if !is_current {
+            return FetchOutcome::NoRecords;
+        }
+        let Some(follower_state) = self.role.fetching() else {
             return FetchOutcome::NoRecords;
         };
         self.last_used_at = now.tick;
@@ -160,9 +163,9 @@ impl Partition {
         now: Now,
     ) -> FetchOutcome {
         // A leader returns one batch even if `max_bytes` is 0 (KIP-74).
-        let records = data.records.iter().filter(|_| request.max_bytes > 0);
+        let records = if request.max_bytes > 0 { data.records.as_ref() } else { None };
         self.log.write_policy_mut().set_has_readers(self.settings.follower_fetch_enabled);
-        for chunk in records.flat_map(wire::Records::chunks) {
+        for chunk in records.into_iter().flat_map(wire::Records::chunks) {
             if let Err(error) = self.log.admit_fetched(chunk, now) {
                 tracing::error!(
                     partition = %self.name(),

@@ -130,7 +130,8 @@ impl Partition {
 
     /// Returns the staged records, if this replica still leads in their epoch.
     pub fn staging(&mut self) -> Option<&mut Staging> {
-        let epoch = self.active_leader_epoch().filter(|_| self.settings.replicates_via_bucket);
+        let epoch =
+            if self.settings.replicates_via_bucket { self.active_leader_epoch() } else { None };
         self.via_bucket.staging_in(epoch)
     }
 

@@ -62,7 +62,10 @@ impl Partition {
     pub fn abort_markers(&self, now: Now, is_chosen: impl Fn(i64) -> bool) -> Vec<BytesMut> {
         let producers = self.log.producers();
         let marker = |(_, id)| {
-            let producer = producers.get(id).filter(|_| is_chosen(id))?;
+            if !is_chosen(id) {
+                return None;
+            }
+            let producer = producers.get(id)?;
             let marker = EndMarker {
                 kind: ControlType::Abort,
                 coordinator_epoch: producer.coordinator_epoch,

@@ -132,6 +132,7 @@ impl Partition {
         query: TimestampQuery,
     ) -> (TimestampSearch, Option<ManifestPointer>) {
         let has_remote = self.log.state().start() < self.log.local_start();
-        (self.log.search_timestamp(query), self.settings.tier.filter(|_| has_remote))
+        let pointer = if has_remote { self.settings.tier } else { None };
+        (self.log.search_timestamp(query), pointer)
     }
 }

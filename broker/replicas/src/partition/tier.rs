@@ -116,7 +116,10 @@ impl Partition {
     /// Advances a leader's log start to the manifest pointer's, up to the high watermark. The
     /// returned job deletes the segments below it.
     pub fn follow_remote_start(&mut self) -> Option<RemoveJob> {
-        let mut start = self.settings.tier.filter(|_| self.is_leader())?.start;
+        if !self.is_leader() {
+            return None;
+        }
+        let mut start = self.settings.tier?.start;
         if self.settings.is_clone() {
             // What the original has deleted stays on a clone's disks.
             start = start.min(self.log.local_start());

@@ -31,8 +31,8 @@ impl Partition {
         if plan.kind == TruncationKind::Suffix && self.log.unreplicated_end() > Some(plan.to) {
             return Some(plan.to);
         }
-        if let Some(from) =
-            self.remote_check.keep_from().filter(|_| plan.kind == TruncationKind::ToRemoteEnd)
+        if let Some(from) = self.remote_check.keep_from()
+            && plan.kind == TruncationKind::ToRemoteEnd
         {
             return Some(lost_from.unwrap_or(from).min(from));
         }

@@ -76,10 +76,8 @@ impl ReplicaUploads<'_> {
 
     /// Returns a time before which all records are in the bucket, if this replica has any to upload.
     pub fn uploaded_until_ms(&self) -> Option<i64> {
-        self.log
-            .uploads()
-            .uploaded_until_ms()
-            .filter(|_| self.is_leader && self.settings.is_upload_enabled())
+        let uploads = self.is_leader && self.settings.is_upload_enabled();
+        if uploads { self.log.uploads().uploaded_until_ms() } else { None }
     }
 
     /// Whether the active segment has reached the maximum upload lag. Followers roll too, because they can delete only closed

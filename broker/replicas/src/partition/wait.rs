@@ -146,9 +146,9 @@ impl UncommittedWrites {
             self.writes.pop_back();
         }
         let is_full = self.writes.len() == Self::WRITES_MAX;
-        match self.writes.back_mut().filter(|_| is_full) {
-            Some(last) => *last = (end, last.1 + bytes),
-            None => self.writes.push_back((end, bytes)),
+        match self.writes.back_mut() {
+            Some(last) if is_full => *last = (end, last.1 + bytes),
+            _ => self.writes.push_back((end, bytes)),
         }
     }
 

@@ -196,7 +196,7 @@ impl ReplicaManager {
         self.flushes.periodic.borrow_mut().retain(|other| !Rc::ptr_eq(other, &partition));
         let suffix = self.node.world.rng.next_u64("deleted-folder");
         let listener =
-            self.listener.upgrade().filter(|_| *reason == PartitionUnavailable::NotLeader);
+            if *reason == PartitionUnavailable::NotLeader { self.listener.upgrade() } else { None };
         let has_last_copy = listener.map(|it| {
             it.has_bucket_lost(id, partition.borrow().uploads().uploaded_local_offsets())
         });

@@ -131,7 +131,9 @@ impl ReplicaManager {
         let (config, wall_ms) = (Arc::clone(&settings.log), self.now().wall_ms);
         let partition_name = name.clone();
         let mut tier = settings.tier;
-        if let Some(tier) = tier.as_mut().filter(|_| settings.is_clone()) {
+        if let Some(tier) = tier.as_mut()
+            && settings.is_clone()
+        {
             // What the original has deleted stays on a clone's disks.
             tier.start = 0;
         }

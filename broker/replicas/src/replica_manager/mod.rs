@@ -227,7 +227,8 @@ impl ReplicaManager {
         let header = Header::parse(&batch).ok();
         let writable = self.partition(id).map_err(AppendRejection::from).and_then(|partition| {
             self.check_append(&partition.borrow(), origin, acks, now)?;
-            partition.borrow().check_producer(header.as_ref().filter(|_| origin.is_client()))?;
+            let client_header = if origin.is_client() { header.as_ref() } else { None };
+            partition.borrow().check_producer(client_header)?;
             Ok(partition)
         });
         let partition = match writable {

@@ -51,7 +51,9 @@ impl ReplicaManager {
             cache.0.get_or_insert_with(|| (id.topic, resolve_topic_config(state, topic)));
         let mut log = log_config(topic_config, &state.settings.broker, id);
         log.undeleted_at_ms = topic.history.as_ref().and_then(|history| history.returned_at_ms);
-        if let Some(tiering) = log.tiering.as_mut().filter(|_| state.image.is_clone()) {
+        if let Some(tiering) = log.tiering.as_mut()
+            && state.image.is_clone()
+        {
             tiering.copy_enabled = false;
         }
         if topic.is_deleted() {

@@ -77,14 +77,16 @@ fn parse(
     let (header, body_start) = parse_header(&frame)
         .map_err(|error| Reply::Close(format!("cannot read the request's header: {error}")))?;
     let RequestHead { key, version, correlation_id, client_id, trace: client_trace } = header;
-    let (client_id, claimed_actor) =
-        match client_id.as_deref().filter(|_| Actor::applies_to(key)).and_then(Actor::split) {
-            Some((client_id, actor)) => (Some(client_id.into()), Some(Rc::new(actor))),
-            None => (client_id, None),
-        };
+    let with_actor =
+        if Actor::applies_to(key) { client_id.as_deref().and_then(Actor::split) } else { None };
+    let (client_id, claimed_actor) = match with_actor {
+        Some((client_id, actor)) => (Some(client_id.into()), Some(Rc::new(actor))),
+        None => (client_id, None),
+    };
     // A forwarded request continues the trace of its Envelope. Ordinary clients cannot choose what
     // is traced.
-    let parent = trace::current().or_else(|| client_trace.filter(|_| context.is_privileged()));
+    let parent =
+        trace::current().or_else(|| if context.is_privileged() { client_trace } else { None });
     if context.shard.is_on_control_thread() {
         // That shard applies no metadata, so nothing else tells it of changed settings.
         context.shard.tracer.configure(&context.shard.replicas.node.state().settings.broker);

@@ -281,7 +281,7 @@ impl RunningBroker {
         };
         // The contents of a failed disk are unknown, so the next process must not trust them.
         self.logs.mark_unclean_if_disk_failed();
-        let Some(closed) = closed.filter(|_| supervisor.failed_task().is_none()) else {
+        let (Some(closed), None) = (closed, supervisor.failed_task()) else {
             self.kill().await;
             return Err(io::Error::other("an essential task has panicked"));
         };

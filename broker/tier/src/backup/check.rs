@@ -202,7 +202,8 @@ impl Backup {
                 if let Err(error) = self.auditor.read_damage_markers(Duration::ZERO).await {
                     report.problems.push(error.to_string());
                 }
-                report.metadata_ms = time_ms.filter(|_| all_have_leaders(&node.state().image));
+                report.metadata_ms =
+                    if all_have_leaders(&node.state().image) { time_ms } else { None };
             }
             Err(error) => report.problems.push(error.to_string()),
         }
@@ -275,11 +276,11 @@ impl Backup {
         let check = |id| async move { (id, self.find_problem(id).await) };
         let mut results = stream::iter(due).map(check).buffer_unordered(self.limits.index_loads());
         while let Some((id, problem)) = results.next().await {
-            let mut reported_at = progress
-                .partitions
-                .get(&id)
-                .and_then(|it| it.reported_at)
-                .filter(|_| problem.is_some());
+            let mut reported_at = if problem.is_some() {
+                progress.partitions.get(&id).and_then(|it| it.reported_at)
+            } else {
+                None
+            };
             if problem.is_some() && reported_at.is_none_or(|at| now >= at + REPAIR_INTERVAL) {
                 reported_at = Some(now);
                 self.damage.suspect_partition(id);
@@ -324,7 +325,7 @@ impl Backup {
             )));
         }
         // A lifecycle rule reaches the oldest segment first. The newest has the producers' state.
-        let newest = segments.last().filter(|_| segments.len() > 1);
+        let newest = if segments.len() > 1 { segments.last() } else { None };
         let unlisted = segments.iter().filter(|it| !listed.contains(&it.name()));
         for segment in segments.first().into_iter().chain(unlisted).chain(newest) {
             match self.requests.probe(id, segment).await {

@@ -78,7 +78,9 @@ pub(crate) async fn follow_original(backup: &Backup, active_controller: &ActiveC
         if node.world.clock.tick() >= read_at {
             let result = backup.read_original(node).await;
             let error = result.as_ref().err().cloned();
-            if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+            if error != last_error
+                && let Some(error) = &error
+            {
                 tracing::warn!(%error, "cannot follow the original cluster's manifests in the bucket");
             }
             let delay = if error.is_some() { POLL_INTERVAL } else { REFRESH_INTERVAL };
@@ -91,7 +93,9 @@ pub(crate) async fn follow_original(backup: &Backup, active_controller: &ActiveC
         }
         // A partition's election shows how far its pointer may advance.
         let version = Some(node.state().version);
-        if let Some(original) = original.clone().filter(|_| version != followed_version) {
+        if let Some(original) = original.clone()
+            && version != followed_version
+        {
             let control = &active_controller.control;
             let followed = control.decide(move |it| it.incarnations().follow_original(&original));
             if followed.await.is_ok() {

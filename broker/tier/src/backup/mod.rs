@@ -74,7 +74,9 @@ impl Backup {
             .check_protections(snapshot.protections(), is_full)
             .map_err(SnapshotError::Unusable)?;
         let restored = snapshot.to_state(node)?;
-        if let Some(previous) = snapshot.retention().filter(|_| is_full) {
+        if let Some(previous) = snapshot.retention()
+            && is_full
+        {
             retention::check_kept_by(previous, &restored).map_err(SnapshotError::Unusable)?;
         }
         Ok((restored, owner))

@@ -87,9 +87,11 @@ pub async fn cluster_id_to_restore(
     data_dir: &Path,
     bucket: Option<&dyn Bucket>,
 ) -> Result<Option<String>, BucketError> {
-    match bucket.filter(|_| data_dir::is_new(&*world.disk, data_dir)) {
-        Some(bucket) => owner::cluster_id(bucket).await.map(Some),
-        None => Ok(None),
+    match bucket {
+        Some(bucket) if data_dir::is_new(&*world.disk, data_dir) => {
+            owner::cluster_id(bucket).await.map(Some)
+        }
+        _ => Ok(None),
     }
 }
 

@@ -82,7 +82,7 @@ impl ManifestDraft<'_> {
             }
         }
         self.has_orphans |= error.is_some();
-        self.upload_error = error.filter(|_| uploaded.is_empty());
+        self.upload_error = if uploaded.is_empty() { error } else { None };
         for segment in uploaded {
             self.add_segment(segment).await?;
         }

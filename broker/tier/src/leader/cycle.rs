@@ -209,7 +209,8 @@ impl Cycle<'_> {
             if is_due {
                 // This delay applies if the step fails. A successful step overwrites it.
                 task_state.schedule.compaction_at = now + COMPACTION_CHECK_INTERVAL;
-                pass = task_state.pass.take().filter(|_| is_compacted);
+                let unfinished = task_state.pass.take();
+                pass = if is_compacted { unfinished } else { None };
             }
         });
         if !is_due {

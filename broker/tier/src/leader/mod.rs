@@ -166,8 +166,10 @@ impl RemoteLogManager {
         let may_lead = replicas.membership.lease.is_valid(now);
         let partition = partition.borrow();
         // The cluster that owns the bucket maintains its objects.
-        let may_run = may_lead && !partition.settings().only_reads_bucket;
-        let Some(epoch) = partition.active_leader_epoch().filter(|_| may_run) else { return false };
+        if !may_lead || partition.settings().only_reads_bucket {
+            return false;
+        }
+        let Some(epoch) = partition.active_leader_epoch() else { return false };
         let tiers = &self.tiers;
         let new = || RemoteTaskState::new(epoch, now.tick, tiers.collector.grace + POLL_INTERVAL);
         let mut task_states = self.task_states.all();

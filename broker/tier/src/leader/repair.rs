@@ -36,8 +36,8 @@ impl ManifestDraft<'_> {
             return Ok(true);
         }
         let deadline = tiers.clock.tick() + REPAIR_TIME_MAX;
-        while let Some(damaged) =
-            tiers.damage.next_repair(id).filter(|_| tiers.clock.tick() < deadline)
+        while let Some(damaged) = tiers.damage.next_repair(id)
+            && tiers.clock.tick() < deadline
         {
             if self.adopt_returned(damaged, deadline).await?
                 || self.upload_again(partition, damaged).await?

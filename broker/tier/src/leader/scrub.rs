@@ -97,6 +97,8 @@ async fn scrub_partition(
 /// Returns the manifest pointer if this broker is the leader and the cluster owns the bucket.
 fn pointer_if_leader(partition: &PartitionRef) -> Option<(PartitionId, ManifestPointer)> {
     let partition = partition.borrow();
-    partition.active_leader_epoch().filter(|_| !partition.settings().only_reads_bucket)?;
+    if partition.active_leader_epoch().is_none() || partition.settings().only_reads_bucket {
+        return None;
+    }
     Some((partition.id(), partition.settings().tier?))
 }

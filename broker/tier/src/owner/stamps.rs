@@ -58,8 +58,10 @@ impl BucketOwner {
     /// Compares this node's disk with its stamp in the bucket, and stops the node if the disk is an
     /// older copy.
     pub async fn check_disk(&self, node: &Node) -> Result<BucketVerdict, BucketError> {
-        let incarnation = node.state().image.incarnation();
-        let Some(incarnation) = incarnation.filter(|_| self.requests.is_enabled()) else {
+        if !self.requests.is_enabled() {
+            return Ok(BucketVerdict::Replace);
+        }
+        let Some(incarnation) = node.state().image.incarnation() else {
             return Ok(BucketVerdict::Replace);
         };
         let directory = node.disk.directory();

@@ -31,8 +31,11 @@ impl BucketClient {
         operations.iter().find_map(|operation| {
             let health = &health[*operation as usize];
             // The regular read of the owner shows whether all reads fail.
-            let unexplained =
-                health.unexplained_failure().filter(|_| *operation != BucketOperation::Get);
+            let unexplained = if *operation != BucketOperation::Get {
+                health.unexplained_failure()
+            } else {
+                None
+            };
             health.bucket_failure().or(unexplained).map(str::to_owned)
         })
     }

@@ -255,7 +255,7 @@ impl BucketClient {
     ) -> Result<Bytes, BucketError> {
         let (clock, started_at) = (Arc::clone(&self.clock), self.clock.tick());
         let is_failing = self.last_error(&[BucketOperation::Get]).is_some();
-        let hedge_delay = lock(&self.hedge).delay().filter(|_| !is_failing);
+        let hedge_delay = if is_failing { None } else { lock(&self.hedge).delay() };
         let hedge = Arc::clone(&self.hedge);
         let object_key = key.clone();
         let work = move |bucket: &Arc<dyn Bucket>| -> LocalFuture<_> {

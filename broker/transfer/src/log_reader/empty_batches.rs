@@ -25,7 +25,10 @@ pub fn without_empty_batches(records: Records) -> Records {
         }
         retained.push(chunk.slice(start..));
     }
-    last_empty.filter(|_| retained.is_empty()).map_or(retained, Records::from)
+    match last_empty {
+        Some(batch) if retained.is_empty() => Records::from(batch),
+        _ => retained,
+    }
 }
 
 /// Whether there are batches, and none of them has a record.

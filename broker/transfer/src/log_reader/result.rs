@@ -300,8 +300,9 @@ impl LogReadResult {
         &mut self,
         replicas: &ReplicaManager,
     ) -> Result<Vec<storage::AbortedTransaction>, ErrorCode> {
-        let Some(search) = self.aborted.take().filter(|_| self.bytes > 0) else {
-            return Ok(std::mem::take(&mut self.known_aborted));
+        let search = match self.aborted.take() {
+            Some(search) if self.bytes > 0 => search,
+            _ => return Ok(std::mem::take(&mut self.known_aborted)),
         };
         let search = search.up_to(self.next_offset());
         let result = if search.is_in_memory() {

@@ -326,11 +326,8 @@ impl Fetcher {
         // Naming its rack is how a follower asks for object ranges instead of records.
         let accepts_downloads =
             self.key.via_bucket && self.remote_log.tiers.replication.accepts_downloads();
-        let rack = state
-            .image
-            .broker(replicas.node.id)
-            .filter(|_| accepts_downloads)
-            .and_then(|it| it.rack.as_deref());
+        let own_rack = state.image.broker(replicas.node.id).and_then(|it| it.rack.as_deref());
+        let rack = if accepts_downloads { own_rack } else { None };
         Some(FetchRequest {
             rack_id: rack.map(wire::Str::from).unwrap_or_default(),
             replica_state: ReplicaState {

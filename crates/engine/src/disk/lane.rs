@@ -127,7 +127,9 @@ impl Lane {
 
     /// Raises the limit if it has held work back.
     pub(super) fn speed_up(&mut self) {
-        if let Some(limit) = self.limit.as_mut().filter(|_| self.unused_rounds == 0) {
+        if let Some(limit) = self.limit.as_mut()
+            && self.unused_rounds == 0
+        {
             let doublings = f64::from(self.calm_rounds / ROUNDS_PER_DOUBLING);
             let growth = *limit * (GROWTH_MIN * doublings.exp2()).min(GROWTH_MAX);
             let recovery = (self.safe_rate - *limit) * RECOVERY_SHARE;

@@ -327,7 +327,11 @@ impl CleanerPass {
 
     /// Returns the delete horizon that an earlier pass set on the batch.
     fn delete_horizon(&self, header: &Header) -> Option<i64> {
-        header.delete_horizon_ms().filter(|_| header.base_offset < self.ignore_horizons_from)
+        if header.base_offset < self.ignore_horizons_from {
+            header.delete_horizon_ms()
+        } else {
+            None
+        }
     }
 
     /// Decides what to do with a batch.

@@ -237,7 +237,10 @@ impl Producers {
     /// producer's open transaction. See the module documentation.
     pub fn check(&self, header: &Header) -> Result<SequenceCheck, SequenceError> {
         let producer_id = header.producer_id;
-        let Some(producer) = self.by_id.get(&producer_id).filter(|_| header.has_producer()) else {
+        if !header.has_producer() {
+            return Ok(SequenceCheck::Next);
+        }
+        let Some(producer) = self.by_id.get(&producer_id) else {
             return Ok(SequenceCheck::Next);
         };
         let found = header.producer_epoch;

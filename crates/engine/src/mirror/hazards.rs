@@ -63,8 +63,8 @@ impl Progress {
 }
 
 impl Inventory {
-    /// Returns a hazard for each selected topic whose shorter retention has removed records. Equal retention removes
-    /// them at other times too, which is none.
+    /// Returns a hazard for each selected topic whose shorter retention has removed records. With equal retention,
+    /// the two clusters delete at slightly different times. That is not a hazard.
     pub(super) fn hazards_of_topics(&self, is_selected: impl Fn(&str) -> bool) -> Vec<Problem> {
         let mut removed: BTreeMap<&str, i64> = BTreeMap::new();
         for (name, evidence) in self.progress.iter().flat_map(|it| &it.partitions) {

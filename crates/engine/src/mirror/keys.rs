@@ -47,10 +47,10 @@ impl LastValues {
             if header.is_control() {
                 let Some(marker) = EndMarker::from_record(&record) else { continue };
                 let ended = self.open.remove(&header.producer_id);
-                for (key, last) in
-                    ended.into_iter().flatten().filter(|_| marker.kind == ControlType::Commit)
-                {
-                    self.commit(key, LastRecord { committed_at: offset, ..last });
+                if marker.kind == ControlType::Commit {
+                    for (key, last) in ended.into_iter().flatten() {
+                        self.commit(key, LastRecord { committed_at: offset, ..last });
+                    }
                 }
             } else if let Some(key) = record.key {
                 let last = LastRecord {

@@ -64,7 +64,7 @@ impl PartitionLag {
 
     /// Like `complete_as_of_ms`, but it also holds if the source undeletes its topic.
     pub fn confirmed_as_of_ms(&self) -> Option<i64> {
-        self.complete_as_of_ms.filter(|_| !self.is_source_deleted)
+        if self.is_source_deleted { None } else { self.complete_as_of_ms }
     }
 
     fn add_sample(&mut self, end: Offset, now_ms: i64) {

@@ -252,8 +252,9 @@ impl LeaderState {
         let same_process = self.followers.get(&id).filter(|it| it.broker_epoch == Some(epoch));
         let unreached = same_process.and_then(|it| it.last_fetch).filter(|(_, end)| offset < *end);
         self.on_fetch(fetch);
-        if let Some(follower) =
-            self.followers.get_mut(&id).filter(|_| unreached.is_some() && self.isr.contains(&id))
+        if let Some(follower) = self.followers.get_mut(&id)
+            && unreached.is_some()
+            && self.isr.contains(&id)
         {
             follower.last_fetch = unreached;
         }

@@ -253,7 +253,9 @@ impl Replica {
             }
             (Event::DiscardCorruption, State::Follower(follower)) => {
                 let is_relied_on = facts.assignment.relies_on(self.me);
-                if let Some(to) = self.corrupt_from.filter(|_| !is_relied_on) {
+                if let Some(to) = self.corrupt_from
+                    && !is_relied_on
+                {
                     let (leader_epoch, kind) = (follower.leader_epoch(), TruncationKind::Suffix);
                     let plan = Truncation { leader_epoch, to, kind, is_committed: false };
                     self.state = State::TruncationPlanned(plan);
@@ -350,7 +352,7 @@ impl Replica {
 
     fn enter_assigned_state(&mut self, facts: &Facts<'_>) {
         let before = self.progress();
-        let rewind = facts.rewind.filter(|_| !facts.has_failed);
+        let rewind = if facts.has_failed { None } else { facts.rewind };
         let may_lead = self.is_elected() && !self.needs_remote_check && rewind.is_none();
         // A leader that continues in a new epoch keeps its running write.
         self.state = if may_lead && (before.is_some() || !facts.is_writing) {

@@ -92,7 +92,7 @@ impl DeadLetters {
                         offset,
                         range,
                         original.map(|it| it.timestamp),
-                        original.filter(|_| self.copies),
+                        if self.copies { original } else { None },
                     )?;
                 }
             }

@@ -63,7 +63,10 @@ impl FetchSize {
 
     /// Notes that the worker has accepted, released or rejected this many records.
     pub(super) fn finished(&mut self, count: i64, lock: Duration, now: Duration) {
-        let Some(since) = self.working_since.filter(|_| count > 0) else { return };
+        if count <= 0 {
+            return;
+        }
+        let Some(since) = self.working_since else { return };
         self.finished = self.finished.saturating_add(count);
         let (target, elapsed) = (lock / LOCK_FRACTION, now.saturating_sub(since));
         let in_target = self.finished as f64 * target.as_secs_f64() / elapsed.as_secs_f64();

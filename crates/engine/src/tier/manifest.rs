@@ -253,7 +253,8 @@ impl Manifest {
         if is_chunk || self.is_deletion_pending(name) {
             return Reference::Direct;
         }
-        match self.find(name.base).filter(|_| name.kind == ObjectKind::Segment) {
+        let entry = if name.kind == ObjectKind::Segment { self.find(name.base) } else { None };
+        match entry {
             Some(ManifestEntry::Segment(segment)) if segment.refers_to(name) => Reference::Direct,
             _ if self.placeholders().any(|placeholder| placeholder.refers_to(name)) => {
                 Reference::Direct
@@ -283,8 +284,11 @@ impl Manifest {
         // An epoch appears to start later in a replica of a log that starts in a compaction gap, or
         // that an older broker compacted. But a log that has followed the same leader up to the end
         // has the same earlier records as that leader (KIP-101).
-        let last_epoch =
-            self.epochs.epoch_of(end - 1).filter(|_| self.end().is_some_and(|it| end <= it));
+        let last_epoch = if self.end().is_some_and(|it| end <= it) {
+            self.epochs.epoch_of(end - 1)
+        } else {
+            None
+        };
         let starts_later =
             |epoch| epochs.starts().iter().any(|it| it.epoch == epoch && it.start >= end);
         if last_epoch.is_some_and(|last_epoch| {

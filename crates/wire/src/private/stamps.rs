@@ -17,6 +17,9 @@ pub struct DiskStamp {
 }
 
 impl DiskStamp {
+    /// The count with which a peer records that the disk has lost data. No process reaches it.
+    pub const LOST: i64 = i64::MAX;
+
     /// Encodes the stamp.
     pub fn write(&self, writer: &mut Writer) {
         writer.uuid(self.directory);

@@ -56,7 +56,7 @@ impl Readers {
     ) {
         assert!(!offsets.is_empty(), "the high watermark has advanced");
         let bytes = self.uncommitted.take_committed(offsets.start, offsets.end);
-        self.notify_consumers(bytes.filter(|_| !ends_transaction));
+        self.notify_consumers(if ends_transaction { None } else { bytes });
     }
 
     /// Marks the partition as changed in the followers' sessions. Only an urgent change wakes their fetches.

@@ -235,9 +235,11 @@ impl Rule for wire::AlterClientQuotasRequest {
     }
 
     fn changes(&self) -> Vec<String> {
-        let changes =
-            alter_client_quotas::changes(self).into_iter().filter(|_| !self.validate_only);
-        changes
+        if self.validate_only {
+            return Vec::new();
+        }
+        alter_client_quotas::changes(self)
+            .into_iter()
             .filter_map(|(entity, values)| {
                 Some(format!("{:?}: {values:?}", Vec::from_iter(entity.ok()?.components())))
             })

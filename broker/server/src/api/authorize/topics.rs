@@ -47,11 +47,10 @@ impl Rule for wire::CreateTopicsRequest {
     }
 
     fn changes(&self) -> Vec<String> {
-        self.topics
-            .iter()
-            .filter(|_| !self.validate_only)
-            .map(|topic| topic.name.to_string())
-            .collect()
+        if self.validate_only {
+            return Vec::new();
+        }
+        self.topics.iter().map(|topic| topic.name.to_string()).collect()
     }
 }
 
@@ -119,11 +118,10 @@ impl Rule for wire::CreatePartitionsRequest {
     }
 
     fn changes(&self) -> Vec<String> {
-        self.topics
-            .iter()
-            .filter(|_| !self.validate_only)
-            .map(|it| format!("{} to {} partitions", it.name, it.count))
-            .collect()
+        if self.validate_only {
+            return Vec::new();
+        }
+        self.topics.iter().map(|it| format!("{} to {} partitions", it.name, it.count)).collect()
     }
 }
 

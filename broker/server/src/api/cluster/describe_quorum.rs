@@ -58,7 +58,8 @@ pub(crate) async fn handle(
     });
     let topics = topics.collect();
     let state = ctx.state();
-    let nodes = progress.voters.iter().filter(|_| include_nodes).map(|it| node(&state, it.id));
+    let voters = if include_nodes { &progress.voters[..] } else { &[] };
+    let nodes = voters.iter().map(|it| node(&state, it.id));
     DescribeQuorumResponse {
         error_message: None,
         topics,

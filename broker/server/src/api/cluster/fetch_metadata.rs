@@ -58,11 +58,11 @@ pub(crate) async fn handle(
         ..Default::default()
     };
     // Version 0 means that the observer has no state yet, so it gets a snapshot.
-    match node.recent.entries_after(known_version, bytes_max).filter(|_| known_version > 0) {
-        Some(entries) => {
+    match node.recent.entries_after(known_version, bytes_max) {
+        Some(entries) if known_version > 0 => {
             FetchMetadataResponse { entries: entries.into_iter().map(entry).collect(), ..response }
         }
-        None => {
+        _ => {
             let snapshot_version = offset(state.version);
             // A large snapshot would delay this thread's heartbeats.
             let snapshot = blocking(&*node.world.tasks, Pool::Codecs, move || state.to_snapshot());

@@ -43,7 +43,8 @@ pub(crate) async fn handle(
                     // Nothing else gets readers and coordinators past a lost segment. Schema IDs would be reused.
                     let skips_damage = &*topic.name != SCHEMA_REGISTRY
                         && ctx.tiers().damage.ends_at(id, partition.offset);
-                    let rejection = check_deletable(&state, topic).filter(|_| !skips_damage);
+                    let rejection =
+                        if skips_damage { None } else { check_deletable(&state, topic) };
                     if rejection.is_none() {
                         requests.push((id, partition.offset));
                     }

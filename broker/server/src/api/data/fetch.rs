@@ -139,9 +139,11 @@ async fn fetch(
     let clock = Arc::clone(&ctx.node().world.clock);
     // Never use zero-copy for followers. They read uncommitted records, which a truncation could
     // change before the socket has sent them.
-    let zero_copy_min = usize::try_from(ctx.state().settings.broker.zero_copy_min_bytes)
-        .ok()
-        .filter(|_| ctx.context.sends_files.get() && !params.reader.is_replica());
+    let zero_copy_min = if ctx.context.sends_files.get() && !params.reader.is_replica() {
+        usize::try_from(ctx.state().settings.broker.zero_copy_min_bytes).ok()
+    } else {
+        None
+    };
     let mut deadline = clock.tick() + params.max_wait;
     let log_reader =
         LogReader { replicas: ctx.replicas(), tiers: ctx.tiers(), reader: &params.reader };
@@ -188,9 +190,10 @@ async fn fetch(
             .for_each(|load| load.watch(&wait));
         let throttled_until = results.iter().filter_map(|it| it.throttle?.err()).min();
         let retry_at = throttled_until.map_or(deadline, |until| until.min(deadline));
-        let dirty = params.reader.dirty_partitions().filter(|_| plan.is_incremental());
+        let dirty = if plan.is_incremental() { params.reader.dirty_partitions() } else { None };
         // A follower that waits for an upload is not woken by each append.
-        let uploaded = uploaded.filter(|_| results.iter().any(|it| it.route == Some(Route::Wait)));
+        let uploaded =
+            if results.iter().any(|it| it.route == Some(Route::Wait)) { uploaded } else { None };
         let retry_at = if uploaded.is_some() {
             retry_at.min(clock.tick() + UPLOAD_POLL_INTERVAL)
         } else {
@@ -390,7 +393,9 @@ async fn finish(
         let range = result.file_range.take();
         let mut partition =
             result.into_partition_data(ctx.replicas(), *index, read_committed).await;
-        if let Some(range) = range.filter(|_| partition.error_code == 0) {
+        if let Some(range) = range
+            && partition.error_code == 0
+        {
             partition.records = Some(wire::Records::external(range.remaining()));
             ranges.push(range);
         }

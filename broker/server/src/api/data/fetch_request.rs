@@ -47,8 +47,9 @@ pub(super) fn read_request(
         .rate(QuotaKind::Fetch)
         .map_or(fetch_max, |rate| fetch_max.min(rate.get() as i32));
     let is_denied = request.replica_id >= 0 && !ctx.is_broker();
-    if let Some(offset) =
-        request.offset_without_controller.filter(|_| request.replica_id >= 0 && !is_denied)
+    if let Some(offset) = request.offset_without_controller
+        && request.replica_id >= 0
+        && !is_denied
     {
         let lease = &ctx.replicas().membership.lease;
         lease.on_fetch_without_controller(BrokerId(request.replica_id), offset, ctx.now());

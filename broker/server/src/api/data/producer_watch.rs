@@ -27,8 +27,10 @@ impl ProducerWatch {
         oldest_timestamp: i64,
     ) -> Option<WatchedRequest> {
         let mut monitor = self.0.borrow_mut();
-        let is_enabled = || ctx.state().settings.broker.replication_bucket_producer_fallback;
-        let monitor = monitor.as_mut().filter(|_| is_enabled())?;
+        let monitor = monitor.as_mut()?;
+        if !ctx.state().settings.broker.replication_bucket_producer_fallback {
+            return None;
+        }
         let now = ctx.now();
         let age_ms = now.wall_ms.saturating_sub(oldest_timestamp);
         Some(WatchedRequest {

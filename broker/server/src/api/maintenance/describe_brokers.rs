@@ -113,7 +113,8 @@ fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
         max_level: feature.max,
         ..Default::default()
     });
-    let degraded = ctx.controller().degraded_reason(id, broker.epoch).filter(|_| !broker.fenced);
+    let degraded =
+        if broker.fenced { None } else { ctx.controller().degraded_reason(id, broker.epoch) };
     DescribedBroker {
         broker_id: id.0,
         degraded_reason: degraded.map(|it| Str::from(it.name())).unwrap_or_default(),

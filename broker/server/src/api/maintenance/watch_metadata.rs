@@ -36,9 +36,10 @@ pub(crate) async fn handle(
     }
     let full_resync =
         || WatchMetadataResponse { needs_full_resync: true, ..response(state.version) };
-    let Some(entries) =
-        ctx.node().recent.entries_after(known_version, BYTES_MAX).filter(|_| known_version > 0)
-    else {
+    if known_version == 0 {
+        return full_resync();
+    }
+    let Some(entries) = ctx.node().recent.entries_after(known_version, BYTES_MAX) else {
         return full_resync();
     };
     let mut subjects = BTreeSet::new();

@@ -22,7 +22,8 @@ pub(crate) async fn handle(ctx: RequestContext, request: SyncMirrorRequest) -> S
     let mut partitions = Vec::new();
     let topics = Arc::new(request.topic_ids);
     let since_ms = Some(request.transactions_since_ms).filter(|ms| *ms >= 0);
-    for index in (0..ctx.shard().router.len()).filter(|_| !topics.is_empty()) {
+    let shards_to_ask = if topics.is_empty() { 0 } else { ctx.shard().router.len() };
+    for index in 0..shards_to_ask {
         let name = request.name.clone();
         let topics = Arc::clone(&topics);
         let report = ctx

@@ -68,7 +68,7 @@ fn may_describe(ctx: &RequestContext, object: &Object) -> bool {
 }
 
 fn describe(ctx: &RequestContext, object: &Object, ownership: &Ownership) -> OwnedObject {
-    let memory = ownership.memory.as_deref().filter(|_| ctx.would_allow_on_cluster(Alter));
+    let memory = if ctx.would_allow_on_cluster(Alter) { ownership.memory.as_deref() } else { None };
     OwnedObject {
         kind: object.kind.name().into(),
         name: (*object.name).into(),

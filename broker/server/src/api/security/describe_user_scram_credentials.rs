@@ -25,10 +25,8 @@ pub(crate) async fn handle(
         mentions.extend(credentials.keys().map(|(user, _)| (&**user, 1)));
     }
     let results = mentions.into_iter().map(|(user, count)| {
-        let stored = credentials
-            .range((user.into(), i8::MIN)..=(user.into(), i8::MAX))
-            .filter(|_| count == 1);
-        let credential_infos: Vec<_> = stored
+        let stored = credentials.range((user.into(), i8::MIN)..=(user.into(), i8::MAX));
+        let mut credential_infos: Vec<_> = stored
             .map(|((_, mechanism), it)| CredentialInfo {
                 mechanism: *mechanism,
                 iterations: it.iterations,
@@ -36,7 +34,10 @@ pub(crate) async fn handle(
             })
             .collect();
         let (code, message) = match count {
-            2.. => (ErrorCode::DuplicateResource, Some("the user is named twice")),
+            2.. => {
+                credential_infos.clear();
+                (ErrorCode::DuplicateResource, Some("the user is named twice"))
+            }
             _ if credential_infos.is_empty() => {
                 (ErrorCode::ResourceNotFound, Some("the user has no SCRAM credentials"))
             }

@@ -33,7 +33,7 @@ pub(crate) async fn handle(
     let (state, mut offsets, mut responses) = (ctx.state(), BTreeMap::new(), Vec::new());
     for requested in request.topics {
         let is_allowed = ctx.allows(Operation::Read, ResourceType::Topic, &requested.topic_name);
-        let topic = state.image.topic(&requested.topic_name).filter(|_| is_allowed);
+        let topic = if is_allowed { state.image.topic(&requested.topic_name) } else { None };
         let topic_id = topic.map_or(Uuid::ZERO, |it| it.id);
         let partitions = requested.partitions.iter().map(|it| {
             let (_, error_code, error_message) = into_response_fields(

@@ -111,7 +111,7 @@ async fn describe(
     let state = ctx.state();
     let topics = requested.into_iter().map(|(name, indexes)| {
         let is_allowed = ctx.allows(Describe, Topic, name);
-        let topic = state.image.topic(name).filter(|_| is_allowed);
+        let topic = if is_allowed { state.image.topic(name) } else { None };
         let partitions = indexes.into_iter().map(|index| {
             let position =
                 topic.and_then(|_| by_topic.get(name)?.get(usize::try_from(index).ok()?));

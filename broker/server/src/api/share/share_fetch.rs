@@ -175,8 +175,10 @@ impl Fetch<'_> {
         loop {
             // Acquire nothing if the consumer is gone, because that would still use up a delivery
             // attempt.
-            let size = sessions().fetch_size(key).copied();
-            let Some(size) = size.filter(|_| !ctx.context.next_request.is_closed()) else {
+            if ctx.context.next_request.is_closed() {
+                return ByPartition::new();
+            }
+            let Some(size) = sessions().fetch_size(key).copied() else {
                 return ByPartition::new();
             };
             let is_final_read = ctx.now().tick >= self.deadline() || request.max_records <= 0;

@@ -5,14 +5,14 @@ use super::seconds;
 metrics! {
     /// Bytes in segments of tiered topics that are not yet uploaded, including active segments.
     Gauge bucket_backlog_bytes() = |scrape, out| {
-        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+        if let Some(logs) = scrape.logs.as_ref() && scrape.exporter.tiers.is_enabled() {
             out.value(logs.backlog.bytes);
         }
     };
 
     /// Segments of tiered topics that are not yet uploaded.
     Gauge bucket_backlog_segments() = |scrape, out| {
-        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+        if let Some(logs) = scrape.logs.as_ref() && scrape.exporter.tiers.is_enabled() {
             out.value(logs.backlog.segments);
         }
     };
@@ -20,7 +20,7 @@ metrics! {
     /// Age of the oldest record of a tiered topic that is not yet uploaded. This is the window of
     /// data that would be lost if all disks failed.
     Gauge bucket_lag_seconds() = |scrape, out| {
-        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+        if let Some(logs) = scrape.logs.as_ref() && scrape.exporter.tiers.is_enabled() {
             let since = logs.backlog.since_ms.unwrap_or(scrape.now.wall_ms);
             out.value(seconds((scrape.now.wall_ms - since).max(0)));
         }
@@ -29,7 +29,7 @@ metrics! {
     /// How long the oldest pending segment is past its upload deadline
     /// (`klamm.remote.copy.max.lag.ms`, `remote.copy.lag.ms`); 0 if no upload is overdue.
     Gauge bucket_overdue_seconds() = |scrape, out| {
-        if let Some(logs) = scrape.logs.as_ref().filter(|_| scrape.exporter.tiers.is_enabled()) {
+        if let Some(logs) = scrape.logs.as_ref() && scrape.exporter.tiers.is_enabled() {
             out.value(seconds(logs.backlog.overdue_ms));
         }
     };

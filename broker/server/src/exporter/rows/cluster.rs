@@ -49,7 +49,10 @@ metrics! {
 
     /// Metadata log entries by which a voter lags. Reported by the active controller.
     Gauge quorum_voter_lag_entries(voter) = |scrape, out| {
-        let Some(quorum) = scrape.quorum.as_ref().filter(|_| scrape.is_controller) else { return };
+        let Some(quorum) = scrape.quorum.as_ref() else { return };
+        if !scrape.is_controller {
+            return;
+        }
         let end = quorum.voters.iter().filter_map(|voter| voter.log_end).max().unwrap_or(0);
         for voter in &quorum.voters {
             out.add(&[&voter.id.to_string()], end - voter.log_end.unwrap_or(0));
@@ -58,7 +61,10 @@ metrics! {
 
     /// 1 if a voter responded within the last five seconds. Reported by the active controller.
     Gauge quorum_voter_up(voter) = |scrape, out| {
-        let Some(quorum) = scrape.quorum.as_ref().filter(|_| scrape.is_controller) else { return };
+        let Some(quorum) = scrape.quorum.as_ref() else { return };
+        if !scrape.is_controller {
+            return;
+        }
         for voter in &quorum.voters {
             let is_up = voter.since_last_ack.is_some_and(|elapsed| elapsed <= VOTER_UP_TIMEOUT);
             out.add(&[&voter.id.to_string()], u64::from(is_up));
@@ -120,7 +126,7 @@ metrics! {
     /// 1 for the broker that the disruption lease allows to restart (one at a time). Reported by
     /// the active controller while the lease is held.
     Gauge disruption_lease(broker) = |scrape, out| {
-        if let Some(lease) = scrape.state.image.lease().filter(|_| scrape.is_controller) {
+        if let Some(lease) = scrape.state.image.lease() && scrape.is_controller {
             out.add(&[&lease.broker.to_string()], 1u64);
         }
     };

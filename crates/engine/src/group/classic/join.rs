@@ -189,7 +189,8 @@ impl ClassicGroup {
     /// Returns the ID of the member that this join would update or replace. For a static member
     /// that rejoins without an ID, that is the current ID of its instance.
     fn target_member_id<'a>(&'a self, request: &'a JoinRequest) -> &'a Arc<str> {
-        let instance = request.instance_id.as_ref().filter(|_| request.member_id.is_empty());
+        let instance =
+            if request.member_id.is_empty() { request.instance_id.as_ref() } else { None };
         let static_member_id = instance.and_then(|instance| self.static_members.get(instance));
         static_member_id.unwrap_or(&request.member_id)
     }

@@ -556,12 +556,16 @@ impl ClassicGroup {
 
     pub(super) fn describe(&self) -> GroupDescription {
         let is_stable = self.state == GroupState::Stable;
-        let protocol = self.protocol.as_deref().filter(|_| is_stable);
+        let protocol = if is_stable { self.protocol.as_deref() } else { None };
         GroupDescription {
             state: self.state,
             generation: self.header.generation,
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            protocol_name: self.protocol.clone().filter(|_| is_stable).unwrap_or_default(),
+            protocol_name: if is_stable {
+                self.protocol.clone().unwrap_or_default()
+            } else {
+                Default::default()
+            },
             members: self
                 .members
                 .values()

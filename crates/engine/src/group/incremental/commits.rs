@@ -40,7 +40,8 @@ impl Groups {
         member_id: &str,
         epoch: i32,
     ) -> Result<(), GroupError> {
-        let current = match self.groups.get(group).filter(|_| epoch >= 0) {
+        let group = if epoch >= 0 { self.groups.get(group) } else { None };
+        let current = match group {
             Some(Group::Consumer(group)) => {
                 group.membership.validate_member(member_id, None)?.current.epoch
             }

@@ -152,7 +152,8 @@ impl Membership<Consumer> {
             return Ok(response);
         }
         let (id, replaced) = (&heartbeat.id, self.validate_heartbeat(&heartbeat)?);
-        let existing = self.members.get(&replaced).filter(|_| heartbeat.epoch != JOIN_EPOCH);
+        let existing =
+            if heartbeat.epoch != JOIN_EPOCH { self.members.get(&replaced) } else { None };
         let is_current = existing.is_some_and(|it| it.current.epoch == heartbeat.epoch);
         let metadata = updated_metadata(
             existing.map_or_else(empty_metadata, |it| it.metadata.clone()),

@@ -101,7 +101,7 @@ impl<P: IncrementalType> IncrementalGroup<P> {
         }
         let (group, instance_id) = (&mut self.membership, leaving.instance_id.as_deref());
         let static_member_id =
-            group.static_member(instance_id).filter(|_| leaving.member_id.is_empty());
+            if leaving.member_id.is_empty() { group.static_member(instance_id) } else { None };
         let id = static_member_id.unwrap_or_else(|| Arc::clone(&leaving.member_id));
         group.validate_member(&id, instance_id)?;
         group.remove_member(&id, now);

@@ -163,7 +163,9 @@ impl<P: StoredProtocol> Membership<P> {
                 }
                 Some(value) => self.set_current_assignment(&id, P::decode_current(&decode(value)?)),
             }
-        } else if let Some(value) = value.filter(|_| kind == P::KEYS.group) {
+        } else if let Some(value) = value
+            && kind == P::KEYS.group
+        {
             // Both schemas start with the epoch.
             let mut value = Reader::new(value.clone());
             value.i16()?;

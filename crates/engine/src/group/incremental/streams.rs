@@ -253,8 +253,8 @@ impl Membership<Streams> {
                 .ok_or_else(HeartbeatError::out_of_memory)?,
         };
         let existing = self.members.get(&replaced).map(|it| &it.metadata);
-        let metadata =
-            updated_metadata(existing.filter(|_| heartbeat.epoch != JOIN_EPOCH), request, caller);
+        let continued = if heartbeat.epoch == JOIN_EPOCH { None } else { existing };
+        let metadata = updated_metadata(continued, request, caller);
         let has_moved = existing.is_some_and(|it| it.process_id != metadata.process_id);
         self.admit(&heartbeat.id, &replaced, &metadata, capacity)?;
         if has_moved || topology.is_some() {

@@ -151,8 +151,10 @@ impl<'a> Planner<'a> {
         let has_gained = overloaded.iter().any(|(broker, before)| {
             self.traffic(*broker) + mean * MIN_GAIN_PERCENT / 100 <= *before
         });
-        for transfer in undo.into_iter().rev().filter(|_| !has_gained) {
-            self.transfer(transfer);
+        if !has_gained {
+            for transfer in undo.into_iter().rev() {
+                self.transfer(transfer);
+            }
         }
         if has_gained {
             self.room_percent = TARGET_PERCENT;
@@ -231,8 +233,8 @@ impl<'a> Planner<'a> {
                     return Some(path);
                 }
                 for next in self.brokers.iter().copied() {
-                    if let Some(partition) =
-                        self.quietest(current, next).filter(|_| visited.insert(next))
+                    if let Some(partition) = self.quietest(current, next)
+                        && visited.insert(next)
                     {
                         queue.push_back((next, [&path[..], &[(partition, next)]].concat()));
                     }

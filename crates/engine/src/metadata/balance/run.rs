@@ -261,9 +261,10 @@ impl<'a> Balancer<'a> {
                 let rank = |id: &BrokerId| {
                     (*id != from, *id != partition.replicas[0], led.get(id).copied())
                 };
-                let Some(to) =
-                    eligible.min_by_key(rank).filter(|_| records.len() < MAX_LEADER_CHANGES)
-                else {
+                if records.len() >= MAX_LEADER_CHANGES {
+                    continue;
+                }
+                let Some(to) = eligible.min_by_key(rank) else {
                     continue;
                 };
                 *led.entry(to).or_default() += 1;

@@ -66,9 +66,11 @@ impl ConfigControl<'_> {
         author: Option<&Author>,
     ) -> Decision<AlterConfigsReply> {
         let mut authors_to_clear = Vec::new();
-        for request in requests.iter().filter(|_| author.is_none()) {
-            let set = request.changes.iter().filter(|it| it.operation == ConfigOperation::Set);
-            authors_to_clear.extend(set.map(|it| (request.resource.clone(), it.key.clone())));
+        if author.is_none() {
+            for request in &requests {
+                let set = request.changes.iter().filter(|it| it.operation == ConfigOperation::Set);
+                authors_to_clear.extend(set.map(|it| (request.resource.clone(), it.key.clone())));
+            }
         }
         let decision = self.incremental_alter_configs(requests, validate_only);
         let failed: BTreeSet<_> =
@@ -85,7 +87,8 @@ impl ConfigControl<'_> {
     ) -> Decision<AlterConfigsReply> {
         let changed = decision.records.iter().filter_map(|record| match record {
             Record::Config { resource, key, value } => {
-                Some((resource.clone(), key.to_string(), author.filter(|_| value.is_some())))
+                let author = if value.is_some() { author } else { None };
+                Some((resource.clone(), key.to_string(), author))
             }
             _ => None,
         });

@@ -18,14 +18,14 @@ pub struct Degradation {
 
 impl Image {
     pub(super) fn set_degradation(&mut self, id: BrokerId, degradation: Option<Degradation>) {
-        match degradation.filter(|_| self.brokers.contains_key(&id)) {
-            Some(degradation) => {
+        match degradation {
+            Some(degradation) if self.brokers.contains_key(&id) => {
                 Arc::make_mut(&mut self.degradations).insert(id, degradation);
             }
-            None if self.degradations.contains_key(&id) => {
+            _ if self.degradations.contains_key(&id) => {
                 Arc::make_mut(&mut self.degradations).remove(&id);
             }
-            None => {}
+            _ => {}
         }
     }
 

@@ -31,22 +31,22 @@ pub struct Lease {
 
 impl Image {
     pub(super) fn set_drain(&mut self, id: BrokerId, drain: Option<Drain>) {
-        match drain.filter(|_| self.brokers.contains_key(&id)) {
-            Some(drain) => {
+        match drain {
+            Some(drain) if self.brokers.contains_key(&id) => {
                 Arc::make_mut(&mut self.drains).insert(id, drain);
             }
-            None if self.drains.contains_key(&id) => {
+            _ if self.drains.contains_key(&id) => {
                 Arc::make_mut(&mut self.drains).remove(&id);
             }
-            None => {}
+            _ => {}
         }
     }
 
     pub(super) fn set_scaling(&mut self, id: BrokerId, scaling: Option<Scaling>) {
         let scalings = Arc::make_mut(&mut self.scalings);
-        match scaling.filter(|_| self.brokers.contains_key(&id)) {
-            Some(scaling) => scalings.insert(id, scaling),
-            None => scalings.remove(&id),
+        match scaling {
+            Some(scaling) if self.brokers.contains_key(&id) => scalings.insert(id, scaling),
+            _ => scalings.remove(&id),
         };
     }
 

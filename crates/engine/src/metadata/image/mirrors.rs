@@ -144,7 +144,10 @@ impl Mirror {
         kind: ResourceType,
         name: &str,
     ) -> bool {
-        let Some(author) = self.author.as_ref().filter(|_| config.has_authorizer()) else {
+        if !config.has_authorizer() {
+            return true;
+        }
+        let Some(author) = self.author.as_ref() else {
             return true;
         };
         let requester = Requester {

@@ -113,7 +113,8 @@ impl Topic {
 impl Image {
     /// Returns the topic if it exists, and no other has `name`.
     pub(super) fn renamable(&self, id: TopicId, name: &str) -> Option<&Arc<Topic>> {
-        self.topic_by_id(id).filter(|_| self.topics.get(name).is_none_or(|it| it.id == id))
+        let is_free = self.topics.get(name).is_none_or(|it| it.id == id);
+        if is_free { self.topic_by_id(id) } else { None }
     }
 
     pub(super) fn rename_topic(

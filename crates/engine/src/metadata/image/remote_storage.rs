@@ -11,7 +11,7 @@ impl Image {
     /// Returns the current cluster incarnation. There is none before the cluster uses a bucket, or
     /// if it [only reads it](Self::only_reads_bucket).
     pub fn incarnation(&self) -> Option<ClusterIncarnation> {
-        self.incarnation.filter(|_| !self.only_reads_bucket())
+        if self.only_reads_bucket() { None } else { self.incarnation }
     }
 
     /// Whether this cluster is a read-only copy of another cluster's data in the bucket.

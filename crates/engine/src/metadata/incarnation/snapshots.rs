@@ -86,8 +86,11 @@ impl IncarnationControl<'_> {
 
     /// Points a clone at the original's current manifests, because the original deletes the older ones.
     pub fn follow_original(&self, original: &Image) -> Decision<()> {
+        if !self.image.is_clone() {
+            return Decision::reply_only(());
+        }
         let mut records = Vec::new();
-        for topic in self.image.topics().filter(|_| self.image.is_clone()) {
+        for topic in self.image.topics() {
             let Some(source) = original.topic_by_id(topic.id) else { continue };
             for (&index, newer) in &source.manifest_pointers {
                 let Some(partition) = topic.partition(index) else { continue };

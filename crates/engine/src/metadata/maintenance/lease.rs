@@ -104,7 +104,8 @@ impl DisruptionControl<'_> {
                 "the lease duration must be between 1 second and 1 day",
             ));
         }
-        match self.image.lease().filter(|_| !is_expired) {
+        let current = if is_expired { None } else { self.image.lease() };
+        match current {
             // Skip the restart check, because the broker may already be down.
             Some(current) if is_held_by(current, id, &requested.holder) => return Ok(()),
             Some(current) => return Err(AcquireLeaseError::Held(current.clone())),
@@ -128,7 +129,7 @@ impl DisruptionControl<'_> {
         holder: &str,
         is_expired: bool,
     ) -> Decision<Result<(), NotHeld>> {
-        let lease = self.image.lease().filter(|_| !is_expired);
+        let lease = if is_expired { None } else { self.image.lease() };
         Decision::reply_only(match lease {
             Some(current) if is_held_by(current, broker, holder) => Ok(()),
             other => Err(NotHeld { lease: other.cloned() }),
@@ -169,7 +170,7 @@ impl LeaseClock {
     /// Returns when the lease expires, in monotonic time, if there is one. A lease that has not
     /// been timed in this term starts now.
     pub fn expires_at(&mut self, image: &Image, term: u64, now: Now) -> Option<Duration> {
-        let expires_at = self.expires_at.filter(|_| self.term == term);
+        let expires_at = if self.term == term { self.expires_at } else { None };
         self.term = term;
         self.expires_at =
             image.lease().map(|lease| expires_at.unwrap_or_else(|| expiry_time(lease.ttl_ms, now)));

@@ -64,7 +64,8 @@ impl<'a> FormerLinks<'a> {
             partition.check_position(topic.id, &shared) != Validity::Valid
         });
         let is_known = !has_lost_shared && common_ends.len() == topic.partitions.len();
-        Adoption { shared_until_ms: shared_until_ms.filter(|_| is_known), common_ends }
+        let shared_until_ms = if is_known { shared_until_ms } else { None };
+        Adoption { shared_until_ms, common_ends }
     }
 
     fn common_end(self, latest: &MirrorLink, index: i32) -> Option<CommonEnd> {
@@ -82,8 +83,11 @@ impl<'a> FormerLinks<'a> {
             // That link was promoted before it had checked its own predecessor.
             (None, _) => latest.common_end(index).map_or(copied, |end| end.offset),
         };
-        let local_epoch =
-            latest.history.source_epochs.get(&index).copied().filter(|_| self.is_reversal());
+        let local_epoch = if self.is_reversal() {
+            latest.history.source_epochs.get(&index).copied()
+        } else {
+            None
+        };
         let offset = copied.min(valid_until).max(0);
         (offset < Offset::MAX).then_some(CommonEnd { offset, local_epoch })
     }

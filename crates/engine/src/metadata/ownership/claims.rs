@@ -95,9 +95,10 @@ fn next_ownership(
                 let is_gone = current.is_orphaned && claim.may_adopt;
                 Ok((stays_protected(current) && !is_gone).then(|| protecting_orphan(current)))
             }
-            current => Ok(current
-                .filter(|_| has_access)
-                .map(|it| Ownership { is_orphaned: true, ..without_memory(it) })),
+            Some(current) if has_access => {
+                Ok(Some(Ownership { is_orphaned: true, ..without_memory(current) }))
+            }
+            _ => Ok(None),
         };
     };
     if wanted.memory.as_ref().is_some_and(|it| it.len() > Ownership::MEMORY_BYTES_MAX) {
@@ -172,7 +173,10 @@ pub(in crate::metadata) fn without_memory(ownership: &Ownership) -> Ownership {
 
 /// Returns the Mirror resource that copies into the object.
 fn copying_mirror(image: &Image, object: &Object) -> Option<Owner> {
-    let topic = image.topic(&object.name).filter(|_| object.kind == ObjectKind::Topic)?;
+    if object.kind != ObjectKind::Topic {
+        return None;
+    }
+    let topic = image.topic(&object.name)?;
     let mirror = image.mirror(&topic.active_link()?.mirror)?;
     match mirror.actor() {
         Actor::Resource(owner) if mirror.state != wire::mirror::MirrorState::Detached => {

@@ -120,7 +120,10 @@ pub(in crate::metadata) fn decide(
     let is_pipeline =
         !is_orphaned && matches!(owner.kind, OwnerKind::Connect | OwnerKind::Connector);
     let user = used_by.as_ref().or(is_pipeline.then_some(owner)).filter(|it| resource != Some(it));
-    if let Some(user) = user.filter(|_| is_destructive && change != Change::Unprotect) {
+    if let Some(user) = user
+        && is_destructive
+        && change != Change::Unprotect
+    {
         return Err(Refusal::InUse(object.clone(), user.clone()));
     }
     if is_guarded && *protection != Protection::None {

@@ -303,8 +303,11 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// election picks the first live replica, and all others then truncate the records that it
     /// lacks.
     fn demote_empty_replica(&mut self) {
-        let empty =
-            self.incomplete_replica.filter(|_| self.is_log_empty && self.next.leader.is_none());
+        let empty = if self.is_log_empty && self.next.leader.is_none() {
+            self.incomplete_replica
+        } else {
+            None
+        };
         // A replica that is being added is ranked last anyway, and must keep its position in the
         // requested order.
         if let Some(empty) = empty.filter(|id| !self.next.adding.contains(id)) {

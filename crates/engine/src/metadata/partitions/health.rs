@@ -79,7 +79,10 @@ impl PartitionChangeCounts {
         let joined = |id: &BrokerId| !before.isr.contains(id);
         self.isr_expands += u64::from(next.isr.iter().any(joined));
         self.isr_shrinks += u64::from(before.isr.iter().any(|id| !next.isr.contains(id)));
-        let Some(leader) = next.leader.filter(|_| next.leader != before.leader) else { return };
+        if next.leader == before.leader {
+            return;
+        }
+        let Some(leader) = next.leader else { return };
         self.elections += 1;
         // A cleanly elected leader was in the ISR or ELR, or joins an ISR that has other members.
         let was_ineligible =

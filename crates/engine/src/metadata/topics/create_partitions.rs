@@ -125,7 +125,9 @@ impl TopicCreation<'_> {
         if is_internal(&topic.name) {
             return Err(CreatePartitionsError::Internal);
         }
-        if let Some(link) = topic.active_link().filter(|_| !is_mirror) {
+        if let Some(link) = topic.active_link()
+            && !is_mirror
+        {
             return Err(CreatePartitionsError::Mirrored(link.mirror.to_string()));
         }
         let current = topic.partitions.len();

@@ -120,7 +120,8 @@ impl TopicDeletion<'_> {
             request,
             current.filter(|it| !it.is_orphaned).map(|it| &it.owner),
         )?;
-        let mut records = match successor.filter(|_| request.may_swap) {
+        let swapped = if request.may_swap { successor } else { None };
+        let mut records = match swapped {
             Some(successor) => {
                 let retention_ms =
                     deletion.retention_ms.max(self.settings.broker.deleted_topic_retention_ms);
