@@ -1,4 +1,4 @@
-//! No released name that programs rely on may be removed.
+//! No name of the latest release that programs rely on may be removed without an upgrade note.
 //!
 //! Settings, metrics and CRD fields are read from the reference, which other tests keep equal to
 //! the code.
@@ -19,9 +19,11 @@ use e2e::server::klamm_binary;
 use e2e::{cache, requests};
 use serde_json::{Value, json};
 
-use super::{LATEST, RELEASES, features, fixture, http, recorded_checkout};
+use super::{LATEST, features, fixture, http, recorded_checkout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// What `docs/upgrade-notes.md` lists as removed since the latest release, sorted.
+const ANNOUNCED_REMOVALS: &[&str] = &[];
 const JSON_COMMANDS: [&str; 28] = [
     "consume t -g g -e",
     "cluster status",
@@ -303,10 +305,9 @@ fn every_released_name_still_exists() -> Result<()> {
             names.iter().map(|name| format!("{name}\n")).collect::<String>(),
         )?;
     }
-    for release in RELEASES {
-        let released = fs::read_to_string(fixture(release, "interface.txt"))?;
-        let removed: Vec<&str> = released.lines().filter(|name| !names.contains(*name)).collect();
-        assert!(removed.is_empty(), "removed since {release}: {removed:#?}");
-    }
+    let released = fs::read_to_string(fixture(LATEST, "interface.txt"))?;
+    let removed: Vec<&str> = released.lines().filter(|name| !names.contains(*name)).collect();
+    let announced = if recorded_checkout().is_some() { &[][..] } else { ANNOUNCED_REMOVALS };
+    assert_eq!(removed, announced, "removed since {LATEST}");
     Ok(())
 }

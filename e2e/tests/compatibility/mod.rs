@@ -18,6 +18,7 @@ mod mirrors;
 mod padding;
 mod queues;
 mod stored;
+mod upgrade;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,7 +28,7 @@ use e2e::cache;
 use tempfile::TempDir;
 
 /// The released commits, oldest first. Only the last one is recorded.
-const RELEASES: [&str; 4] = ["40eba7d", "a4001cd8", "9820c811", "bdb6aba6"];
+const RELEASES: [&str; 5] = ["40eba7d", "a4001cd8", "9820c811", "bdb6aba6", "4a47f2c3"];
 const LATEST: &str = RELEASES[RELEASES.len() - 1];
 
 fn fixture(release: &str, name: &str) -> PathBuf {

@@ -105,9 +105,25 @@ fn check_all_releases(name: &str, count: i32) -> Result<()> {
     RELEASES.iter().try_for_each(|release| check_release(release, name, count).context(release))
 }
 
+/// Checks that every feature has a level that this build supports.
+fn check_migrated(cluster: &Cluster) -> Result<()> {
+    let request = wire::ApiVersionsRequest {
+        client_software_name: "test".into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    };
+    let response = e2e::requests::send_request(cluster.address(1), &request, TIMEOUT)?;
+    for feature in engine::metadata::FEATURES {
+        let finalized = response.finalized_features.iter().find(|it| it.name == feature.name);
+        assert_eq!(finalized.map(|it| it.max_version_level), Some(*feature.levels.start()));
+    }
+    Ok(())
+}
+
 fn check_release(release: &str, name: &str, count: i32) -> Result<()> {
     let dir = unpack(release, name, ".")?;
     let cluster = start(dir.path(), count, &[])?;
+    check_migrated(&cluster)?;
     produce(&cluster, "plain", &lines(500..510))?;
     assert_eq!(consume(&cluster, "plain")?, lines(50..510));
     assert_eq!(consume(&cluster, "compacted")?, lines(490..500));
