@@ -37,8 +37,7 @@ fn only_implemented_features_are_supported_and_finalized() {
                 "streams.version",
                 "transaction.version",
             ];
-            // Version 3 cannot express a feature whose lowest level is 0.
-            assert_eq!(supported, if version < 4 { &names[1..2] } else { &names[..] });
+            assert_eq!(supported, names);
             assert!(finalized.eq(names));
             assert!(!response.zk_migration_ready);
         }
