@@ -327,11 +327,15 @@ fn tools_reach_controllers_and_change_their_loggers() -> Result<()> {
     for (class, command_line, expected) in [
         (QUORUM, "describe --status", "LeaderId:"),
         (
-            "kafka.admin.ConfigCommand",
+            "org.apache.kafka.tools.ConfigCommand",
             &format!("{loggers} --alter --add-config broker.tier=DEBUG"),
             "Completed",
         ),
-        ("kafka.admin.ConfigCommand", &format!("{loggers} --describe"), "broker.tier=DEBUG"),
+        (
+            "org.apache.kafka.tools.ConfigCommand",
+            &format!("{loggers} --describe"),
+            "broker.tier=DEBUG",
+        ),
     ] {
         let arguments =
             ["--bootstrap-controller", &bootstrap].into_iter().chain(command_line.split(' '));

@@ -17,7 +17,7 @@ use wire::record::{BatchBuilder, Codec, ControlType, EndMarker, NewRecord};
 use world::{Disk, OpenMode};
 
 const DUMP: &str = "org.apache.kafka.tools.DumpLogSegments";
-const DUMP_OLD: &str = "kafka.tools.DumpLogSegments";
+const DUMP_OLD: &str = "org.apache.kafka.tools.DumpLogSegments";
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 const TOPIC_ID: wire::Uuid = wire::Uuid([9; 16]);
 

@@ -92,6 +92,8 @@ fn an_impossible_rolling_upgrade_is_refused_before_any_file_changes() -> Result<
 
         let mut after = BTreeMap::new();
         read_files(&data, &mut after)?;
+        // The lock file has the ID of the last process.
+        before.remove(&data.join(".lock"));
         for (path, content) in before {
             assert_eq!(after.get(&path), Some(&content), "{release}: {}", path.display());
         }

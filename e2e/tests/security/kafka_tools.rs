@@ -52,7 +52,7 @@ fn kafka_acls_adds_lists_and_removes() -> Result<()> {
 fn kafka_configs_manages_credentials_and_quotas() -> Result<()> {
     let Some(kafka) = Kafka::find()? else { return Ok(()) };
     let broker = start(&["super.users=User:alice"])?;
-    let configs = |line| run(&kafka, &broker, "kafka.admin.ConfigCommand", line);
+    let configs = |line| run(&kafka, &broker, "org.apache.kafka.tools.ConfigCommand", line);
     let login = format!("topic list -b {} --tls-ca ca.crt --sasl-user bob", broker.sasl);
     let login = || cache::run(broker.command(&login).env("KLAMM_SASL_PASSWORD", "secret"));
     assert_contains(

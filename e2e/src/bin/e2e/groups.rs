@@ -157,7 +157,7 @@ fn conversion() -> Result<()> {
 
 fn kafka_tools(group: &mut LiveGroup) -> Result<()> {
     const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
-    const CONFIGS: &str = "kafka.admin.ConfigCommand";
+    const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
     let (kafka, bootstrap) =
         (Kafka::find()?.context("the tools need Java and Maven")?, group.cluster.bootstrap());
     let expect = |class, command_line, expected| {

@@ -148,7 +148,7 @@ fn run_kafka_tools(address: &str) -> Result<()> {
         vec!["--describe", "--entity-type", "brokers", "--entity-name", "1"],
     ] {
         let arguments = [["--bootstrap-server", address].as_slice(), &extra_args].concat();
-        tools.run_tool("kafka.admin.ConfigCommand", &arguments)?;
+        tools.run_tool("org.apache.kafka.tools.ConfigCommand", &arguments)?;
     }
     Ok(())
 }
