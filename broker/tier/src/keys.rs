@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use broker_base::ids::PartitionId;
-use engine::tier::{DecodeTierError, ObjectName, RemoteSegment, partition_prefix};
+use engine::DecodeError;
+use engine::tier::{ObjectName, RemoteSegment, partition_prefix};
 use world::bucket::BucketError;
 
 /// Returns the bucket key of a partition's object.
@@ -17,10 +18,10 @@ pub(super) fn millis(time: Duration) -> i64 {
 
 /// Maps a decoding error to a store error: rejected if a newer version wrote the object, otherwise
 /// missing.
-pub(super) fn decode_error(name: &ObjectName, error: &DecodeTierError) -> BucketError {
+pub(super) fn decode_error(name: &ObjectName, error: &DecodeError) -> BucketError {
     let reason = format!("{name}: {error}");
     match error {
-        DecodeTierError::Version(_) => BucketError::Refused(reason),
+        DecodeError::UnknownObjectVersion(_) => BucketError::Refused(reason),
         _ => BucketError::NotFound(reason),
     }
 }

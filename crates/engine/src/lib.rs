@@ -16,6 +16,7 @@
 
 pub mod broker_sessions;
 pub mod capacity;
+mod codec;
 pub mod disk;
 pub mod disk_history;
 pub mod fetch_session;
@@ -33,6 +34,7 @@ pub mod telemetry;
 pub mod tier;
 pub mod txn;
 
+pub use codec::DecodeError;
 pub use ids::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Token, TopicId, TopicPartition,
 };

@@ -4,8 +4,9 @@
 use bytes::{Buf, BufMut, Bytes};
 use config::Settings;
 use engine::BrokerId;
+use engine::DecodeError;
 use engine::group::ClusterView;
-use engine::metadata::{Controller, DecodeRecordError, Image, Record, Resource};
+use engine::metadata::{Controller, Image, Record, Resource};
 
 /// The state after a prefix of the metadata log. It is immutable once published.
 #[derive(Clone, Debug)]
@@ -77,7 +78,7 @@ impl State {
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
     #[error("cannot decode a metadata record: {0}; hint: run a newer version of klamm")]
-    Record(#[from] DecodeRecordError),
+    Record(#[from] DecodeError),
     #[error("a metadata entry is truncated")]
     Truncated,
 }

@@ -18,8 +18,7 @@ use broker_replicas::partition::Partition;
 use broker_replicas::replica_manager::ReplicaManager;
 use engine::log::{Epochs, LogConfig};
 use engine::tier::{
-    Chunk, DecodeTierError, Manifest, ManifestPointer, ObjectKind, ObjectName, RemoteSegment,
-    RetentionAction,
+    Chunk, Manifest, ManifestPointer, ObjectKind, ObjectName, RemoteSegment, RetentionAction,
 };
 use engine::{LeaderEpoch, Offset};
 use error_report::ErrorReport;
@@ -45,7 +44,7 @@ pub(super) enum RemoteTaskError {
     #[error("cannot read a segment for upload: {0}")]
     Segment(#[from] ReadError),
     #[error("an object does not match the manifest: {0}")]
-    Decode(#[from] DecodeTierError),
+    Decode(#[from] engine::DecodeError),
     #[error("cannot compact remote segments: {0}")]
     Compaction(#[from] CompactError),
     #[error(transparent)]

@@ -44,7 +44,6 @@ pub use brokers::{
     ProducerIdBlock, RegisterBrokerError, Registration, UnregisterBrokerError,
 };
 pub use capacity::{BrokerSpace, Capacities, Disks, NoRoom, ReplicaSize};
-pub use codec::DecodeRecordError;
 pub use configs::{
     AlterConfigs, AlterConfigsError, AlterConfigsReply, Author, ConfigChange, ConfigControl,
     ConfigOperation, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, IncrementalAlterConfigs,

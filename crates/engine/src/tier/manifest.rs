@@ -15,8 +15,9 @@
 
 use std::cmp::Reverse;
 
-use super::codec::{self, DecodeTierError};
+use super::codec::encode_object;
 use super::{ManifestPointer, ObjectId, ObjectKind, ObjectName};
+use crate::codec::DecodeError;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Epochs;
 
@@ -112,20 +113,6 @@ impl Chunk {
     pub fn name(&self) -> ObjectName {
         let Self { base, epoch, id, .. } = *self;
         ObjectName { base, epoch, id, kind: ObjectKind::Chunk }
-    }
-
-    /// Decodes the chunk's object.
-    ///
-    /// # Errors
-    /// If the object is corrupt, or is not the referenced one.
-    pub fn decode(&self, object: &[u8]) -> Result<Vec<RemoteSegment>, DecodeTierError> {
-        let segments = codec::decode_chunk(object, self.crc)?;
-        let range =
-            segments.first().zip(segments.last()).map(|(first, last)| (first.base, last.end));
-        match range == Some((self.base, self.end)) {
-            true => Ok(segments),
-            false => Err(DecodeTierError::Invalid { field: "chunk" }),
-        }
     }
 }
 
@@ -337,7 +324,7 @@ impl Manifest {
             return None;
         }
         let segments: Vec<RemoteSegment> = self.recent.drain(..SEGMENTS_PER_CHUNK).collect();
-        let (object, crc) = codec::encode_chunk(&segments);
+        let (object, crc) = encode_object(&segments);
         let newest_ms = segments.iter().map(|segment| segment.newest_ms).max();
         let (first, last) = (segments[0], segments[SEGMENTS_PER_CHUNK - 1]);
         let chunk = Chunk {
@@ -362,11 +349,7 @@ impl Manifest {
     ///
     /// # Panics
     /// If there is no chunk, or segments precede it.
-    pub fn expand_first_chunk(
-        &mut self,
-        object: &[u8],
-        now_ms: i64,
-    ) -> Result<(), DecodeTierError> {
+    pub fn expand_first_chunk(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeError> {
         let front = self.chunks.first().expect("the manifest has a chunk").decode(object)?;
         self.drop_first_chunk(now_ms);
         self.front = front;
@@ -397,7 +380,7 @@ impl Manifest {
     ///
     /// # Panics
     /// If there is no chunk.
-    pub fn expand_last_chunk(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeTierError> {
+    pub fn expand_last_chunk(&mut self, object: &[u8], now_ms: i64) -> Result<(), DecodeError> {
         let chunk = *self.last_chunk().expect("the manifest has a chunk");
         self.recent.splice(..0, chunk.decode(object)?);
         self.chunks.pop();

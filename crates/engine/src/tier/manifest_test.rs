@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::{Chunk, Manifest, ManifestEntry, Reference, RemoteSegment, SEGMENTS_PER_CHUNK};
+use crate::DecodeError;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Epochs;
-use crate::tier::{DecodeTierError, ManifestPointer, ObjectId, ObjectKind, ObjectName};
+use crate::tier::{ManifestPointer, ObjectId, ObjectKind, ObjectName};
 
 /// A manifest, its chunk objects, and the list of segments that it should contain.
 #[derive(Default)]
@@ -287,14 +288,14 @@ proptest! {
         let (object, crc) = model.manifest.encode();
         let position = position.index(object.len());
         prop_assert!(pointer_with_crc(crc).decode_manifest(&object[..position]).is_err());
-        prop_assert_eq!(pointer_with_crc(crc ^ 1).decode_manifest(&object), Err(DecodeTierError::Checksum));
+        prop_assert_eq!(pointer_with_crc(crc ^ 1).decode_manifest(&object), Err(DecodeError::Checksum));
         // Corrupt input with a recomputed checksum.
         let check_forged = |mut object: Vec<u8>| {
 object[4..6].copy_from_slice(&[0, 1]);
 let crc = wire::record::batch::crc32c(&object[4..]);
 object[..4].copy_from_slice(&crc.to_be_bytes());
             let decoded = pointer_with_crc(crc).decode_manifest(&object);
-assert_ne!(decoded, Err(DecodeTierError::Checksum));
+assert_ne!(decoded, Err(DecodeError::Checksum));
             if let Ok(manifest) = &decoded {
                 // Any manifest that decodes must be usable.
                 let _ = (manifest.end(), manifest.log_bytes(), manifest.find(5));
@@ -346,19 +347,22 @@ fn oversized_length_is_rejected_before_allocating() {
     let (object, crc) = with_checksum(&[&[0, 1][..], &[0; 8], &[0xff; 4], &[0]].concat());
     assert_eq!(
         pointer_with_crc(crc).decode_manifest(&object),
-        Err(DecodeTierError::Truncated { field: "epochs" })
+        Err(DecodeError::Truncated { field: "epochs" })
     );
 }
 
 #[test]
 fn newer_version_is_distinguished_from_corruption() {
     let (newer, crc) = with_checksum(&[0, 2, 9]);
-    assert_eq!(pointer_with_crc(crc).decode_manifest(&newer), Err(DecodeTierError::Version(2)));
-    assert_eq!(Manifest::decode(&newer), Err(DecodeTierError::Version(2)));
+    assert_eq!(
+        pointer_with_crc(crc).decode_manifest(&newer),
+        Err(DecodeError::UnknownObjectVersion(2))
+    );
+    assert_eq!(Manifest::decode(&newer), Err(DecodeError::UnknownObjectVersion(2)));
     let (mut corrupt, crc) = Manifest::default().encode();
     corrupt[5] ^= 2;
-    assert_eq!(pointer_with_crc(crc).decode_manifest(&corrupt), Err(DecodeTierError::Checksum));
-    assert_eq!(Manifest::decode(b"not what was written"), Err(DecodeTierError::Checksum));
+    assert_eq!(pointer_with_crc(crc).decode_manifest(&corrupt), Err(DecodeError::Checksum));
+    assert_eq!(Manifest::decode(b"not what was written"), Err(DecodeError::Checksum));
 }
 
 fn with_checksum(content: &[u8]) -> (Vec<u8>, u32) {
@@ -390,7 +394,7 @@ fn segment_with_impossible_sizes_is_rejected() {
         RemoteSegment { log_bytes: u64::MAX, ..good },
         RemoteSegment { index_bytes: u32::MAX, ..good },
     ] {
-        assert_eq!(round_trip(bad), Err(DecodeTierError::Invalid { field: "segment" }), "{bad:?}");
+        assert_eq!(round_trip(bad), Err(DecodeError::Invalid { field: "segment" }), "{bad:?}");
     }
 }
 
@@ -482,9 +486,9 @@ fn chunk_decodes_only_its_own_object() {
     let [first, second] = model.manifest.chunks[..] else { panic!("expected two chunks") };
     let objects = [first, second].map(|chunk| model.objects[&chunk.name()].clone());
     assert_eq!(first.decode(&objects[0]).map(|all| all.len()), Ok(SEGMENTS_PER_CHUNK));
-    assert_eq!(first.decode(&objects[1]), Err(DecodeTierError::Checksum));
+    assert_eq!(first.decode(&objects[1]), Err(DecodeError::Checksum));
     let swapped = Chunk { crc: second.crc, ..first };
-    assert_eq!(swapped.decode(&objects[1]), Err(DecodeTierError::Invalid { field: "chunk" }));
+    assert_eq!(swapped.decode(&objects[1]), Err(DecodeError::Invalid { field: "chunk" }));
     let before = model.manifest.clone();
     assert!(model.manifest.expand_first_chunk(&objects[1], 0).is_err());
     assert_eq!(model.manifest, before);
@@ -502,4 +506,28 @@ fn placeholder_keeps_and_adopts_a_segment_that_starts_before_it() {
     manifest.push(placeholder(1..100, 3), &Epochs::default());
     assert!(matches!(manifest.reference_to(&compacted.name()), Reference::Direct));
     assert!(manifest.replace_placeholders(compacted, 0));
+}
+
+#[test]
+fn chunk_entry_encoding_is_stable() {
+    let chunk = Chunk {
+        base: 1,
+        end: 4,
+        epoch: LeaderEpoch(2),
+        id: ObjectId(3),
+        first_ms: 5,
+        newest_ms: 6,
+        log_bytes: 7,
+        crc: 8,
+    };
+    let manifest = Manifest { chunks: vec![chunk], ..Manifest::default() };
+    let offset_and_no_epochs_or_front = [0, 0, 0, 0];
+    let chunks = [1, 0, 1, 2, 0, 0, 0, 3, 0, 4, 0, 5, 0, 6, 0, 7, 8];
+    let no_recent_or_deletions = [0, 0];
+    let numbers = [&offset_and_no_epochs_or_front[..], &chunks, &no_recent_or_deletions].concat();
+    let mut content = vec![0, 1];
+    content.extend(numbers.into_iter().flat_map(i32::to_be_bytes));
+    let (object, crc) = with_checksum(&content);
+    assert_eq!(manifest.encode(), (object.clone(), crc));
+    assert_eq!(Manifest::decode(&object), Ok(manifest));
 }

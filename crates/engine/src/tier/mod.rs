@@ -36,7 +36,6 @@ pub mod manifest;
 pub mod object_health;
 pub mod plan;
 
-pub use codec::DecodeTierError;
 pub use health::BucketHealth;
 pub use hedge::Hedge;
 pub use manifest::{Chunk, Manifest, ManifestEntry, PendingDeletion, Reference, RemoteSegment};

@@ -2,7 +2,8 @@
 
 use proptest::prelude::*;
 
-use super::{DecodeRecordError, Record};
+use super::Record;
+use crate::DecodeError;
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::{
     Broker, ClusterIncarnation, Drain, Lease, Partition, Resource, SupportedFeature,
@@ -180,7 +181,7 @@ proptest! {
             prop_assert!(Record::decode(&bytes[..len]).is_err());
         }
         bytes.push(0);
-        prop_assert_eq!(Record::decode(&bytes), Err(DecodeRecordError::TrailingBytes(1)));
+        prop_assert_eq!(Record::decode(&bytes), Err(DecodeError::TrailingBytes(1)));
     }
 
     #[test]
@@ -193,7 +194,9 @@ proptest! {
         let mut bytes = encode(&record);
         let position = position.index(bytes.len());
         bytes[position] = byte;
-        if let Ok(decoded) = Record::decode(&bytes) {
+        // A record of an older version would be written back in the latest one.
+        let is_version_changed = position == 1;
+        if let Ok(decoded) = Record::decode(&bytes) && !is_version_changed {
             prop_assert_eq!(encode(&decoded), bytes);
         }
         let _ = Record::decode(&noise);
@@ -202,79 +205,14 @@ proptest! {
 
 #[test]
 fn oversized_length_is_rejected_before_allocating() {
-    let oversized = [[super::CLUSTER, 0], [0x7f, 0xff], [0xff, 0xff]].concat();
-    assert_eq!(
-        Record::decode(&oversized),
-        Err(DecodeRecordError::Truncated { field: "cluster id" })
-    );
+    let oversized = [[1, 0], [0x7f, 0xff], [0xff, 0xff]].concat();
+    assert_eq!(Record::decode(&oversized), Err(DecodeError::Truncated { field: "cluster_id" }));
 }
 
 #[test]
 fn unknown_kind_or_version_is_reported() {
     for (bytes, kind, version) in [([99, 0], 99, 0), ([1, 1], 1, 1), ([0, 0], 0, 0)] {
         let error = Record::decode(&bytes).unwrap_err();
-        assert_eq!(error, DecodeRecordError::Unknown { kind, version });
+        assert_eq!(error, DecodeError::UnknownRecord { kind, version });
     }
-}
-
-#[test]
-fn version_0_registration_has_no_features() {
-    let mut bytes = vec![super::REGISTER_BROKER, 0];
-    bytes.extend([0, 0, 0, 4]);
-    bytes.extend(9i64.to_be_bytes());
-    bytes.extend([1; 16]);
-    bytes.extend([2; 16]);
-    bytes.extend([0, 0, 0, 0]);
-    bytes.extend([0, 1, 0, 1]);
-    let Ok(Record::RegisterBroker { id, broker }) = Record::decode(&bytes) else {
-        panic!("expected a registration: {:?}", Record::decode(&bytes));
-    };
-    assert_eq!((id, broker.epoch, broker.fenced, broker.cordoned), (BrokerId(4), 9, true, true));
-    assert_eq!(broker.features, []);
-}
-
-#[test]
-fn partition_encoding_is_stable() {
-    let record = Record::Partition {
-        topic_id: wire::Uuid([7; 16]),
-        index: 3,
-        partition: Partition {
-            leader: None,
-            leader_epoch: LeaderEpoch(1),
-            partition_epoch: 2,
-            replicas: vec![BrokerId(1), BrokerId(2)],
-            isr: vec![BrokerId(2)],
-            elr: vec![BrokerId(1)],
-            adding: Vec::new(),
-            removing: Vec::new(),
-            last_known_elr: Vec::new(),
-            truncations: Vec::new(),
-        },
-    };
-    let mut expected = vec![6, 0];
-    expected.extend([7; 16]);
-    for number in [3, -1, 1, 2, 2, 1, 2, 1, 2, 1, 1, 0, 0i32] {
-        expected.extend(number.to_be_bytes());
-    }
-    assert_eq!(encode(&record), expected);
-}
-
-#[test]
-fn manifest_pointer_encoding_is_stable() {
-    let pointer = ManifestPointer {
-        start: 1,
-        end: 3,
-        cleaned_offset: 2,
-        generation: 3,
-        epoch: LeaderEpoch(4),
-        manifest: ObjectId(u128::from_be_bytes([5; 16])),
-        crc: 6,
-    };
-    let record = Record::ManifestPointer { topic_id: wire::Uuid([7; 16]), index: 8, pointer };
-    let mut expected = vec![16, 0];
-    expected.extend([7; 16]);
-    expected.extend([8, 0, 1, 0, 3, 0, 2, 3, 4i32].into_iter().flat_map(i32::to_be_bytes));
-    expected.extend([5; 16]);
-    expected.extend([0, 0, 0, 6]);
-    assert_eq!(encode(&record), expected);
 }

@@ -87,11 +87,6 @@ impl Partition {
         }
     }
 
-    /// Whether the partition has state that needs the feature level of unclean recovery.
-    pub(in crate::metadata) fn has_recovery_state(&self) -> bool {
-        !self.last_known_elr.is_empty() || !self.truncations.is_empty()
-    }
-
     /// Whether a reassignment is in progress.
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
