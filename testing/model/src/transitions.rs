@@ -308,6 +308,10 @@ impl Replication {
             return;
         }
         let partition = &state.metadata.partition;
+        if partition.isr.is_empty() && partition.elr.is_empty() {
+            // The partition waits for a recovery, and no log is known to be complete.
+            return;
+        }
         let electable_disks =
             || partition.isr.iter().chain(&partition.elr).map(|id| &state.node(*id).disk);
         let is_flushed = |(offset, entry): &(Offset, Entry)| {
