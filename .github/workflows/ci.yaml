@@ -14,7 +14,7 @@ jobs:
         stages:
           - format tidy codegen scripts alerts lint
           - build unit slow tools
-          - simulate
+          - seeds
           - processes readme
           - scenario
     runs-on: ${{ matrix.os }}

@@ -22,6 +22,9 @@ const LOCAL_PAGE: &str = "^<!-- test: local";
 /// The executable whose tests are queued one by one, as the stages `processes` and `clients`.
 const END_TO_END: &str = "e2e/processes";
 
+/// The executable with the tests of simulated clusters.
+const SIMULATIONS: &str = "sim/quorum";
+
 /// Prefixes of the end-to-end tests of the log, replication, security and stored data. They are the stage `processes`.
 const CORE_TESTS: &[&str] = &[
     "bad_input::",
@@ -34,6 +37,18 @@ const CORE_TESTS: &[&str] = &[
     "nemesis::",
     "security::",
 ];
+
+/// The tests of simulated clusters that every change runs, without optimization: those of the log, replication and security.
+const CORE_SIMULATIONS: &[&str] = &[
+    "disks::journal::",
+    "disks::unclean::",
+    "flushing::",
+    "leader_changes::handovers::",
+    "security::",
+];
+
+/// The seeds that every change runs, with one broker and with three.
+const CORE_SEEDS: &str = "0..4";
 
 /// The Kubernetes scenario that every change runs. It follows the README.
 const README_SCENARIO: &str = "88";
@@ -65,7 +80,7 @@ const LOADS: &[(&str, Load)] = &[
 /// A build whose tests become jobs when it ends.
 #[derive(Clone, Copy)]
 pub(super) enum Build {
-    /// All programs and tests but the simulator's, without optimization.
+    /// All programs and tests but the model checker's, without optimization.
     Workspace,
     /// The simulator and the model checker, with optimization.
     Simulator,
@@ -86,11 +101,11 @@ impl Build {
     }
 
     fn cargo_arguments(self) -> Vec<&'static str> {
-        let selection = match self {
-            Self::Workspace => UNOPTIMIZED,
-            Self::Simulator => ["--profile=checked", "--package=sim", "--package=model"],
+        let selection: &[&str] = match self {
+            Self::Workspace => &UNOPTIMIZED,
+            Self::Simulator => &["--profile=checked", "--package=sim", "--package=model"],
         };
-        [["build", "--bins", "--tests"], selection].concat()
+        [&["build", "--bins", "--tests"], selection].concat()
     }
 }
 
@@ -181,6 +196,19 @@ impl<'a> Jobs<'a> {
         )
     }
 
+    /// Returns the stage `seeds`, which needs no optimized build.
+    fn core_simulations(&self, tests: &Executable) -> [Job; 3] {
+        let seeds = |brokers| {
+            // Too few seeds to meet every fault, which only a run without `--fail-fast` demands.
+            let arguments = ["--fail-fast", "--brokers", brokers, "--seeds", CORE_SEEDS];
+            let program = self.binaries.join("simulate");
+            self.job("seeds", &arguments[1..].join(" "), Load::Background, program, &arguments)
+        };
+        let mut simulations = self.test("seeds", &tests.name, Load::Background, tests);
+        simulations.command.args(CORE_SIMULATIONS);
+        [simulations, seeds("3"), seeds("1")]
+    }
+
     pub(super) fn kubernetes(&self) -> [Job; 2] {
         let needs = &[ROOT, "go", "containerd", "runc", "nft", "conntrack", "chrt", "strip"];
         let job = |stage, name, arguments: &[&str]| Job {
@@ -212,7 +240,11 @@ impl<'a> Jobs<'a> {
         let end_to_end = executables.iter().find(|tests| tests.name == END_TO_END);
         let mut jobs = self.end_to_end(end_to_end.context("cargo built no end-to-end tests")?)?;
         jobs.extend(self.pages()?);
-        for tests in executables.iter().filter(|tests| tests.name != END_TO_END) {
+        let simulations = executables.iter().find(|tests| tests.name == SIMULATIONS);
+        jobs.extend(self.core_simulations(simulations.context("cargo built no simulations")?));
+        let is_queued_whole =
+            |it: &&Executable| it.name != END_TO_END && !it.name.starts_with("sim/");
+        for tests in executables.iter().filter(is_queued_whole) {
             let job = |stage| self.test(stage, &tests.name, tests.load(), tests);
             jobs.push(job(if product.contains(&tests.package_id) { "unit" } else { "tools" }));
             if stdout(Command::new(&tests.path).args([

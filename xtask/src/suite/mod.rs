@@ -33,14 +33,14 @@ const DEFAULT_STAGES: [&str; 14] = [
     "unit",
     "slow",
     "tools",
-    "simulate",
+    "seeds",
     "processes",
     "readme",
     "scenario",
 ];
 
 /// The stages that `--all` adds.
-const FURTHER_STAGES: [&str; 4] = ["portable", "clients", "pages", "kubernetes"];
+const FURTHER_STAGES: [&str; 5] = ["simulate", "portable", "clients", "pages", "kubernetes"];
 
 /// The stage that runs only if it is named, as in the scheduled workflow.
 const SCHEDULED: &str = "scheduled";
@@ -65,16 +65,16 @@ pub(crate) struct Args {
     /// Run only these stages.
     #[arg(value_parser = PossibleValuesParser::new(stages()))]
     stages: Vec<String>,
-    /// Also run all clients, all pages of the manual, and the Kubernetes smoke tests.
+    /// Also run the optimized simulator, the model checker, all clients, all pages of the manual, and the Kubernetes smoke tests.
     #[arg(long, conflicts_with = "stages")]
     all: bool,
     /// Leave out a stage. `unit` is what `cargo test` runs.
     #[arg(long, value_name = "STAGE", value_parser = PossibleValuesParser::new(stages()))]
     skip: Vec<String>,
-    /// Number of simulator seeds to run.
+    /// Number of seeds for the stage `simulate`.
     #[arg(long, default_value_t = 60)]
     seeds: u64,
-    /// Number of simulator seeds to run with three brokers.
+    /// The same, with three brokers.
     #[arg(long, default_value_t = 60)]
     cluster_seeds: u64,
     /// How many waiting tests run at once; a busy test counts twice [default: twice the cores, plus one]
@@ -197,8 +197,8 @@ pub(crate) fn command(root: &Path, program: &str, arguments: &[&str]) -> Result<
     Ok(())
 }
 
-/// The packages of the unoptimized build. The others are too slow without optimization.
-const UNOPTIMIZED: [&str; 3] = ["--workspace", "--exclude=sim", "--exclude=model"];
+/// The packages of the unoptimized build. The model checker is too slow without optimization.
+const UNOPTIMIZED: [&str; 2] = ["--workspace", "--exclude=model"];
 
 /// Builds the binaries that tests use. `--examples` selects the same features as for tests.
 pub(crate) fn build_binaries(root: &Path) -> Result<()> {
