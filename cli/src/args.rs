@@ -5,6 +5,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::commands::access;
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
+use crate::session::Connected;
 use crate::{commands, up};
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILT_FROM_COMMIT"), ")");
@@ -57,35 +58,35 @@ pub(crate) enum Command {
     /// Inspect and maintain tiered storage
     Tier(commands::tier::TierArgs),
     /// List, create and delete users, and change their passwords
-    User(access::user::UserArgs),
+    User(Connected<access::user::UserArgs>),
     /// List, add and delete ACLs
-    Acl(access::acl::AclArgs),
+    Acl(Connected<access::acl::AclArgs>),
     /// List, set and delete quotas
-    Quota(access::quota::QuotaArgs),
+    Quota(Connected<access::quota::QuotaArgs>),
     /// Save, select, list and delete connection profiles
     #[command(subcommand)]
     Profile(access::profile::ProfileCommand),
     /// Produce records from lines, JSON or CSV
-    Produce(commands::produce::ProduceArgs),
+    Produce(Connected<commands::produce::ProduceArgs>),
     /// Consume records and print them
-    Consume(commands::consume::ConsumeArgs),
+    Consume(Connected<commands::consume::ConsumeArgs>),
     /// Generate test load, and measure throughput and latency
     #[command(aliases = ["perf", "load"])]
-    Bench(commands::bench::BenchArgs),
+    Bench(Connected<commands::bench::BenchArgs>),
     /// Send dead letters back to the topic that they came from
-    Redrive(commands::redrive::RedriveArgs),
+    Redrive(Connected<commands::redrive::RedriveArgs>),
     /// Show Clusters, Topics and all other declared resources with their conditions
-    Get(commands::get::GetArgs),
+    Get(Connected<commands::get::GetArgs>),
     /// Delete the resources in manifests, following their deletion policy
     Delete(commands::delete::DeleteArgs),
     /// Serve the web console and the HTTP API for records
-    Console(commands::console::ConsoleArgs),
+    Console(Connected<commands::console::ConsoleArgs>),
     /// Show live activity of brokers, topics and groups
-    Top(commands::top::TopArgs),
+    Top(Connected<commands::top::TopArgs>),
     /// Diagnose a cluster and suggest fixes, or inspect a log on disk
     Doctor(commands::doctor::DoctorArgs),
     /// Estimate the monthly cost of traffic between zones
-    Cost(commands::cost::CostArgs),
+    Cost(Connected<commands::cost::CostArgs>),
     /// Repair a stopped broker's data directory
     #[command(subcommand)]
     Repair(commands::repair::RepairCommand),
@@ -119,7 +120,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Up(args) => up::run(&args),
         Command::Broker(args) => commands::broker::run(&args),
         Command::Operator(args) => commands::operator::run(&args),
-        Command::Console(args) => commands::console::run(&args),
+        Command::Console(args) => args.run(commands::console::run),
         Command::Cluster(args) => commands::cluster::run(&args),
         Command::Topic(args) => commands::topic::run(&args),
         Command::Group(args) => commands::group::run(&args),
@@ -128,19 +129,19 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Txn(command) => commands::txn::run(&command),
         Command::Connector(args) => commands::connector::run_local(&args),
         Command::Tier(args) => commands::tier::run(&args),
-        Command::User(args) => access::user::run(&args),
-        Command::Acl(args) => access::acl::run(&args),
-        Command::Quota(args) => access::quota::run(&args),
+        Command::User(args) => args.run(access::user::run),
+        Command::Acl(args) => args.run(access::acl::run),
+        Command::Quota(args) => args.run(access::quota::run),
         Command::Profile(command) => access::profile::run(&command),
-        Command::Produce(args) => commands::produce::run(&args),
-        Command::Consume(args) => commands::consume::run(&args),
-        Command::Bench(args) => commands::bench::run(&args),
-        Command::Redrive(args) => commands::redrive::run(&args),
-        Command::Get(args) => commands::get::run(&args),
+        Command::Produce(args) => args.run(commands::produce::run),
+        Command::Consume(args) => args.run(commands::consume::run),
+        Command::Bench(args) => args.run(commands::bench::run),
+        Command::Redrive(args) => args.run(commands::redrive::run),
+        Command::Get(args) => args.run(commands::get::run),
         Command::Delete(args) => commands::delete::run(&args),
-        Command::Top(args) => commands::top::run(&args),
+        Command::Top(args) => args.run(commands::top::run),
         Command::Doctor(args) => commands::doctor::run(&args),
-        Command::Cost(args) => commands::cost::run(&args),
+        Command::Cost(args) => args.run(commands::cost::run),
         Command::Repair(command) => commands::repair::run(&command),
         Command::Import(command) => commands::import::run(&command),
         Command::Report(args) => commands::report::run(&args),

@@ -10,7 +10,8 @@ use diagnostics::facts::{Facts, ResourceFacts, http, listeners};
 
 use crate::failure::Failure;
 use crate::options::{self, ConnectionArgs};
-use crate::{output, session, status_file};
+use crate::session::{self, Session};
+use crate::{output, status_file};
 
 /// The cluster to inspect, and how long to sample it.
 #[derive(Clone, Debug, clap::Args)]
@@ -34,7 +35,7 @@ impl CollectArgs {
             output::progress(self.watch.as_secs(), "s: sampling throughput and group progress");
         let on_progress = |elapsed: Duration| bar.set_position(elapsed.as_secs());
         let facts = session::run(async {
-            let admin = session::observer(&self.connect)?;
+            let admin = Session::new(self.connect.clone()).observer()?;
             match gather(&admin, self.watch, on_progress).await {
                 Ok(facts) => Ok(facts),
                 Err(error) => Err(startup_failure(admin.cluster()).await.unwrap_or(error.into())),

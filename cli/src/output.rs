@@ -22,9 +22,45 @@ pub(crate) enum Format {
     Json,
 }
 
+impl Format {
+    /// Writes `result` as JSON, or lets `text` write it for people.
+    pub(crate) fn print<T: Serialize>(
+        self,
+        result: &T,
+        text: impl FnOnce(&T) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Json => json(result),
+            Self::Text => text(result),
+        }
+    }
+}
+
+/// A command gets `--output` from a field of this type with `#[command(flatten)]`.
+impl clap::Args for Format {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        let arg = clap::Arg::new("output").short('o').long("output").value_name("FORMAT");
+        command.arg(arg.help("Output format").default_value("text").value_parser(FormatParser))
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl clap::FromArgMatches for Format {
+    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        Ok(*matches.get_one("output").expect("it has a default"))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|format| *self = format)
+    }
+}
+
 /// Parses [`Format`], with a hint for users of kcat and rpk, where `-o` is an offset.
 #[derive(Clone, Copy)]
-pub(crate) struct FormatParser;
+struct FormatParser;
 
 impl TypedValueParser for FormatParser {
     type Value = Format;

@@ -1,7 +1,9 @@
-//! Shared setup for commands: the single-threaded runtime, broker startup, client connections and
+//! The frame of a command: the single-threaded runtime, broker startup, client connections and
 //! signals.
+//!
+//! A command that connects is an `async fn(&Args, &Session)`. Its subcommand holds a [`Connected`].
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -11,6 +13,7 @@ use broker::{Broker, RunningBroker, StartError};
 use bucket::Capabilities;
 use client::{Admin, Cluster, ClusterOptions};
 use config::{BrokerConfig, Restore, Settings};
+use futures_util::future::LocalBoxFuture;
 use tokio::task::LocalSet;
 use world::real::{RealDisk, RealOptions};
 use world::tasks::spawn_local;
@@ -70,7 +73,7 @@ async fn start_with<F: Future<Output = Result<RunningBroker, StartError>>>(
     // The probe writes to the bucket, which a read-only copy or a clone must never do.
     let may_write =
         settings.broker.tier_restore != Restore::ReadOnly && settings.broker.clone_of.is_none();
-    if let Some(bucket) = bucket.as_ref().filter(|_| may_write) {
+    if may_write && let Some(bucket) = &bucket {
         // Ends with the probe.
         spawn_local(probe_bucket(Arc::clone(bucket), settings.broker.clone(), world.clone()));
     }
@@ -136,14 +139,70 @@ pub(crate) fn client(options: ClusterOptions) -> Cluster {
     Cluster::new(world, options)
 }
 
-/// Returns a client for the cluster given on the command line.
-pub(crate) fn cluster(connect: &ConnectionArgs) -> Result<Cluster, Failure> {
-    Ok(report_retries(client(options(connect)?)))
+/// The arguments of a command that connects to a cluster: its own, and those of the connection.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Connected<A: clap::Args> {
+    #[command(flatten)]
+    pub(crate) args: A,
+    #[command(flatten)]
+    connect: ConnectionArgs,
 }
 
-/// Returns an admin client for a second cluster, such as a mirror's source.
-pub(crate) fn admin_of_other_cluster(connect: &ConnectionArgs) -> Result<Admin, Failure> {
-    Ok(Admin::new(report_retries(Cluster::new(world(), options(connect)?))))
+impl<A: clap::Args> Connected<A> {
+    /// Runs `command` to completion on this thread.
+    pub(crate) fn run(
+        &self,
+        command: impl AsyncFnOnce(&A, &Session) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let session = Session::new(self.connect.clone());
+        let work: LocalBoxFuture<'_, _> = Box::pin(command(&self.args, &session));
+        run(work)
+    }
+}
+
+/// Creates the clients of one cluster.
+///
+/// Its settings are read for the first client, so a command can refuse its arguments before it
+/// asks for a password.
+pub(crate) struct Session {
+    connect: ConnectionArgs,
+    options: OnceCell<Result<ClusterOptions, Failure>>,
+}
+
+impl Session {
+    pub(crate) fn new(connect: ConnectionArgs) -> Self {
+        Self { connect, options: OnceCell::new() }
+    }
+
+    /// The value of `--timeout`, if it was given.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        self.connect.timeout
+    }
+
+    /// Returns a new client, which has connections of its own.
+    pub(crate) fn cluster(&self) -> Result<Cluster, Failure> {
+        Ok(report_retries(client(self.options()?)))
+    }
+
+    pub(crate) fn admin(&self) -> Result<Admin, Failure> {
+        self.cluster().map(Admin::new)
+    }
+
+    /// Like [`Self::admin`], but never behind the plugin's port forwards, as for a mirror's source.
+    pub(crate) fn admin_of_other_cluster(&self) -> Result<Admin, Failure> {
+        Ok(Admin::new(report_retries(Cluster::new(world(), self.options()?))))
+    }
+
+    /// Like [`Self::admin`], but with a short retry time, for inspecting a cluster that may be unhealthy.
+    pub(crate) fn observer(&self) -> Result<Admin, Failure> {
+        let retry_for = self.timeout().unwrap_or(TIMEOUT).min(OBSERVER_RETRY_TIME);
+        Ok(Admin::new(client(ClusterOptions { retry_for, ..self.options()? })))
+    }
+
+    /// Returns the connection settings. The first call may ask for a password, or read a pipe.
+    pub(crate) fn options(&self) -> Result<ClusterOptions, Failure> {
+        self.options.get_or_init(|| read_options(&self.connect)).clone()
+    }
 }
 
 fn report_retries(cluster: Cluster) -> Cluster {
@@ -156,19 +215,7 @@ fn report_retries(cluster: Cluster) -> Cluster {
     })
 }
 
-/// Returns an admin client for the cluster given on the command line.
-pub(crate) fn admin(connect: &ConnectionArgs) -> Result<Admin, Failure> {
-    cluster(connect).map(Admin::new)
-}
-
-/// Like [`admin`], but with a short retry time, for inspecting a cluster that may be unhealthy.
-pub(crate) fn observer(connect: &ConnectionArgs) -> Result<Admin, Failure> {
-    let retry_for = connect.timeout.unwrap_or(TIMEOUT).min(OBSERVER_RETRY_TIME);
-    Ok(Admin::new(client(ClusterOptions { retry_for, ..options(connect)? })))
-}
-
-/// Reads the connection settings. This may ask for a password, so a command calls it once.
-pub(crate) fn options(connect: &ConnectionArgs) -> Result<ClusterOptions, Failure> {
+fn read_options(connect: &ConnectionArgs) -> Result<ClusterOptions, Failure> {
     let properties = properties(&connect.or_default_profile()?)?;
     let servers = properties[security::BOOTSTRAP].split(',');
     Ok(ClusterOptions {
@@ -186,8 +233,10 @@ pub(crate) fn options(connect: &ConnectionArgs) -> Result<ClusterOptions, Failur
 pub(crate) fn properties(connect: &ConnectionArgs) -> Result<config::Properties, Failure> {
     let mut properties = connect.security.properties()?;
     if connect.bootstrap_source.is_flag || !properties.contains_key(security::BOOTSTRAP) {
-        let route = ROUTE.get().filter(|_| connect.bootstrap_source.is_default);
-        let servers = route.map_or(&connect.bootstrap, |route| &route.bootstrap);
+        let servers = match ROUTE.get() {
+            Some(route) if connect.bootstrap_source.is_default => &route.bootstrap,
+            _ => &connect.bootstrap,
+        };
         properties.insert(security::BOOTSTRAP.to_owned(), servers.join(","));
     }
     Ok(properties)
@@ -221,5 +270,25 @@ pub(crate) async fn stop_gracefully(
         biased;
         result = signals => result,
         result = work => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, Command, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn the_password_is_read_once_for_all_clients() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file.as_file(), b"secret").unwrap();
+        let path = file.path().to_str().unwrap();
+        let line = ["klamm", "-b", "127.0.0.1:1", "--sasl-user=a", "--sasl-password-file", path];
+        let matches = ConnectionArgs::augment_args(Command::new("klamm")).get_matches_from(line);
+        let session = Session::new(ConnectionArgs::from_arg_matches(&matches).unwrap());
+        assert!(session.options().is_ok());
+        drop(file);
+        assert!(session.options().is_ok());
     }
 }

@@ -10,9 +10,9 @@ use records::position;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::{self, ConnectionArgs};
-use crate::output::{self, Format, FormatParser};
-use crate::session;
+use crate::options;
+use crate::output::{self, Format};
+use crate::session::{self, Session};
 
 /// The batch size at full speed. With a rate, a batch has the records of a millisecond, as with `linger.ms=1`.
 const BATCH_BYTES: u64 = 64 << 10;
@@ -22,7 +22,6 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(10);
 const DEFAULT_BYTES_MAX: u64 = 1 << 30;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Generate test load, and measure throughput and latency.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Records have no key, cannot be compressed, and are acknowledged by all in-sync replicas. Each is \
@@ -62,11 +61,8 @@ pub(crate) struct BenchArgs {
     /// Write to an existing topic. The generated ones stay, and its consumers get them
     #[arg(long)]
     yes: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 fn record_size(text: &str) -> Result<u64, String> {
@@ -109,37 +105,32 @@ impl BenchArgs {
     }
 }
 
-pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &BenchArgs, session: &Session) -> Result<(), Failure> {
     let configs = super::topic::validated_config(&args.config)?;
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let random = || {
-            format!(
-                "klamm-bench-{:08x}",
-                admin.cluster().world().rng.next_u64("bench-topic") as u32
-            )
-        };
-        let topic = args.topic.clone().unwrap_or_else(random);
-        if admin.topics(Some(std::slice::from_ref(&topic))).await?.topics.contains_key(&topic) {
-            check_existing(args, &topic)?;
-            return measure(&admin, args, &topic).await;
-        }
-        let new = NewTopic {
-            name: topic.clone(),
-            partitions: args.partitions.or(Some(12)),
-            replicas: args.replicas,
-            configs,
-        };
-        admin.create_topic(&new, false).await?;
-        let measured = measure(&admin, args, &topic).await;
-        let removed = remove(&admin, &topic)
-            .await
-            .map_err(|failure| failure.context(format_args!("topic {topic} is left")));
-        if let (Err(_), Err(failure)) = (&measured, &removed) {
-            output::warning(failure.message());
-        }
-        measured.and(removed)
-    })
+    let admin = session.admin()?;
+    let random = || {
+        format!("klamm-bench-{:08x}", admin.cluster().world().rng.next_u64("bench-topic") as u32)
+    };
+    let topic = args.topic.clone().unwrap_or_else(random);
+    if admin.topics(Some(std::slice::from_ref(&topic))).await?.topics.contains_key(&topic) {
+        check_existing(args, &topic)?;
+        return measure(&admin, args, &topic).await;
+    }
+    let new = NewTopic {
+        name: topic.clone(),
+        partitions: args.partitions.or(Some(12)),
+        replicas: args.replicas,
+        configs,
+    };
+    admin.create_topic(&new, false).await?;
+    let measured = measure(&admin, args, &topic).await;
+    let removed = remove(&admin, &topic)
+        .await
+        .map_err(|failure| failure.context(format_args!("topic {topic} is left")));
+    if let (Err(_), Err(failure)) = (&measured, &removed) {
+        output::warning(failure.message());
+    }
+    measured.and(removed)
 }
 
 fn check_existing(args: &BenchArgs, topic: &str) -> Result<(), Failure> {

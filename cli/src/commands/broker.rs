@@ -22,7 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a broker that has begun to serve may still run code that only startup needs.
 const STARTUP_TIME: Duration = Duration::from_secs(5);
 
-/// Run a single broker from a properties file.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Precedence, from highest to lowest: --set, KLAMM_* variables \
                         (KLAMM_LOG_DIRS sets log.dirs), KAFKA_* variables with --kafka-env, the \

@@ -6,7 +6,6 @@ use clap_complete::Shell;
 
 use crate::failure::Failure;
 
-/// Print a completion script for a shell.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {
     /// Target shell; in bash, run: source <(klamm completions bash)

@@ -7,10 +7,10 @@ use console::{Environment, OidcOptions, Options, Target};
 
 use crate::console_address::{DEFAULT_ADDRESS, listen};
 use crate::failure::Failure;
-use crate::options::{self, ConnectionArgs};
-use crate::{output, session, user_file};
+use crate::options;
+use crate::session::{self, Session};
+use crate::{output, user_file};
 
-/// Serve the web console and the HTTP API for records.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Users log in with their own passwords or tokens, so give only the TLS settings. With a \
@@ -50,8 +50,6 @@ pub(crate) struct ConsoleArgs {
     session_lifetime: Duration,
     #[command(flatten)]
     oidc: OidcArgs,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -117,7 +115,7 @@ fn public_url(url: &str) -> Result<String, &'static str> {
     Ok(origin(site).map_err(|_| EXPECTED)? + path)
 }
 
-pub(crate) fn run(args: &ConsoleArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &ConsoleArgs, session: &Session) -> Result<(), Failure> {
     let options = Options {
         public_url: args.url.clone(),
         allowed_hosts: args.allow_host.clone(),
@@ -130,22 +128,20 @@ pub(crate) fn run(args: &ConsoleArgs) -> Result<(), Failure> {
         session_lifetime: args.session_lifetime,
         oidc: args.oidc.options()?,
     };
-    let client::ClusterOptions { bootstrap, security, .. } = session::options(&args.connect)?;
+    let client::ClusterOptions { bootstrap, security, .. } = session.options()?;
     let has_identity = security.login.is_some()
         || security.tls.as_ref().is_some_and(|it| it.certificate.is_some());
-    session::run(async {
-        let (world, environment) = (session::world(), Environment::default());
-        let listener = listen(&world, &args.listen)?;
-        if has_identity && !listener.local().ip().is_loopback() {
-            return Err(Failure::usage("every visitor would act with these credentials")
-                .hint("listen on 127.0.0.1, or leave the credentials out so that users log in"));
-        }
-        environment.set_target(Target { bootstrap, security, has_identity });
-        output::line(format_args!("console on http://{}", listener.local()))?;
-        tokio::select! {
-            biased;
-            stopped = session::shutdown_signal() => stopped,
-            () = Box::pin(console::serve(world, options, environment, listener)) => Ok(()),
-        }
-    })
+    let (world, environment) = (session::world(), Environment::default());
+    let listener = listen(&world, &args.listen)?;
+    if has_identity && !listener.local().ip().is_loopback() {
+        return Err(Failure::usage("every visitor would act with these credentials")
+            .hint("listen on 127.0.0.1, or leave the credentials out so that users log in"));
+    }
+    environment.set_target(Target { bootstrap, security, has_identity });
+    output::line(format_args!("console on http://{}", listener.local()))?;
+    tokio::select! {
+        biased;
+        stopped = session::shutdown_signal() => stopped,
+        () = Box::pin(console::serve(world, options, environment, listener)) => Ok(()),
+    }
 }

@@ -9,9 +9,9 @@ use serde::Serialize;
 use wire::DescribeTrafficResponse;
 
 use crate::failure::Failure;
-use crate::options::{self, ConnectionArgs};
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::options;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
 const SECONDS_PER_MONTH: f64 = 730.0 * 3600.0;
 /// The objects that a busy broker uploads per second, and their maximum size.
@@ -39,11 +39,8 @@ pub(crate) struct CostArgs {
     watch: Duration,
     #[command(flatten)]
     prices: Prices,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, clap::Args)]
@@ -162,12 +159,11 @@ impl Candidate {
     }
 }
 
-pub(crate) fn run(args: &CostArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &CostArgs, session: &Session) -> Result<(), Failure> {
     if args.watch < Duration::from_secs(1) {
         return Err(Failure::usage("--watch must be at least 1s"));
     }
-    let measured =
-        session::run(async { measure(&session::admin(&args.connect)?, args.watch).await })?;
+    let measured = measure(&session.admin()?, args.watch).await?;
     if measured.racks < 2 {
         output::warning(
             "the brokers are not in several racks, so no traffic between zones is seen; hint: set `rack` in the Cluster, or broker.rack",
@@ -188,10 +184,7 @@ pub(crate) fn run(args: &CostArgs) -> Result<(), Failure> {
             output::bytes(estimate.bypassing_bytes_per_second as i64)
         ));
     }
-    match args.output {
-        Format::Json => output::json(&estimate),
-        Format::Text => print(&estimate),
-    }
+    args.output.print(&estimate, print)
 }
 
 /// Returns the counters of the brokers that respond, each with its time. Fails only if none does.

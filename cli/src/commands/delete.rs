@@ -16,7 +16,6 @@ use crate::{options, output, session, status_file};
 /// How often to check whether the resources have been deleted.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Delete the resources in manifests, following their deletion policy.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Deleting a Topic deletes its records, unless it has deletionPolicy: Retain. \

@@ -9,12 +9,10 @@ use serde_json::json;
 
 use crate::commands::{group, topic};
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::{self, Session};
 use crate::status_file::{self, StatusFile};
 
-/// Show Clusters, Topics and all other declared resources with their conditions.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Resources are read from the status.json of a `klamm up` that runs in this \
@@ -29,11 +27,8 @@ pub(crate) struct GetArgs {
     /// Data directory of `klamm up` [default: every directory in .klamm]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -74,11 +69,11 @@ impl KindArg {
 }
 
 /// Prints the selected resources.
-pub(crate) fn run(args: &GetArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &GetArgs, session: &Session) -> Result<(), Failure> {
     let world = session::world();
     let files = status_file::find(&*world.disk, args.data_dir.as_deref())?;
     if files.is_empty() {
-        return from_brokers(args);
+        return from_brokers(args, session).await;
     }
     files.iter().flat_map(|file| &file.file_errors).for_each(output::warning);
     let selected: Vec<(&StatusFile, &Resource)> = files
@@ -229,7 +224,7 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
     }
 }
 
-fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
+async fn from_brokers(args: &GetArgs, session: &Session) -> Result<(), Failure> {
     if args.kind == KindArg::Schemas {
         return Err(Failure::new("Schema resources need a running `klamm up`")
             .hint("set --data-dir, or list the subjects with `klamm schema list`"));
@@ -246,42 +241,38 @@ fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
         return Err(Failure::new("User resources need a running `klamm up`")
             .hint("set --data-dir, or list the brokers' credentials with `klamm user list`"));
     }
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let cluster = admin.describe_cluster().await?;
-        let is_selected = |name: &str| args.name.as_deref().is_none_or(|filter| filter == name);
-        let mut topics = Vec::new();
-        if args.kind.includes(Kind::Topic) {
-            topics = topic::gather(&admin, false).await?;
-            topics.retain(|row| is_selected(&row.name));
-        }
-        let mut groups = Vec::new();
-        if args.kind.includes(Kind::ConsumerGroup) {
-            groups = group::gather(&admin, None).await?;
-            groups.retain(|row| is_selected(&row.name));
-        }
-        let addresses: Vec<_> = cluster.brokers.iter().map(|it| it.address.clone()).collect();
-        if args.output == Format::Json {
-            let id = &cluster.cluster_id;
-            let cluster = json!({ "clusterId": id, "brokers": addresses });
-            return output::json(
-                &json!({ "cluster": cluster, "topics": topics, "groups": groups }),
-            );
-        }
-        if args.kind.includes(Kind::Cluster) {
-            let mut table = Table::new(&["CLUSTER", "BROKERS", "BOOTSTRAP"]);
-            let brokers = addresses.len().to_string();
-            table.row([cluster.cluster_id, brokers, addresses.join(",")]);
-            table.print()?;
-        }
-        if !topics.is_empty() {
-            output::line("")?;
-            topic::table(&topics).print()?;
-        }
-        if !groups.is_empty() {
-            output::line("")?;
-            group::table(&groups).print()?;
-        }
-        Ok(())
-    })
+    let admin = session.admin()?;
+    let cluster = admin.describe_cluster().await?;
+    let is_selected = |name: &str| args.name.as_deref().is_none_or(|filter| filter == name);
+    let mut topics = Vec::new();
+    if args.kind.includes(Kind::Topic) {
+        topics = topic::gather(&admin, false).await?;
+        topics.retain(|row| is_selected(&row.name));
+    }
+    let mut groups = Vec::new();
+    if args.kind.includes(Kind::ConsumerGroup) {
+        groups = group::gather(&admin, None).await?;
+        groups.retain(|row| is_selected(&row.name));
+    }
+    let addresses: Vec<_> = cluster.brokers.iter().map(|it| it.address.clone()).collect();
+    if args.output == Format::Json {
+        let id = &cluster.cluster_id;
+        let cluster = json!({ "clusterId": id, "brokers": addresses });
+        return output::json(&json!({ "cluster": cluster, "topics": topics, "groups": groups }));
+    }
+    if args.kind.includes(Kind::Cluster) {
+        let mut table = Table::new(&["CLUSTER", "BROKERS", "BOOTSTRAP"]);
+        let brokers = addresses.len().to_string();
+        table.row([cluster.cluster_id, brokers, addresses.join(",")]);
+        table.print()?;
+    }
+    if !topics.is_empty() {
+        output::line("")?;
+        topic::table(&topics).print()?;
+    }
+    if !groups.is_empty() {
+        output::line("")?;
+        group::table(&groups).print()?;
+    }
+    Ok(())
 }

@@ -13,7 +13,6 @@ const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/name
 /// The namespace of an operator that runs outside Kubernetes without `--namespace`.
 const DEFAULT_NAMESPACE: &str = "klamm-system";
 
-/// Run the Kubernetes operator.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "In a pod, the operator uses the pod's service account; elsewhere it uses the \

@@ -6,11 +6,9 @@ use records::filter::Filter;
 use records::redrive::{self, OnLoss, Options, Summary, Unsent};
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::{self, Session};
 
-/// Send dead letters back to the topic that they came from.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The records are appended to the topic, so every group that reads it sees \
                         them again. Progress is stored in the consumer group \
@@ -59,14 +57,11 @@ pub(crate) struct RedriveArgs {
     /// List and count the records without sending them
     #[arg(long)]
     dry_run: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
-pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &RedriveArgs, session: &Session) -> Result<(), Failure> {
     if args.topic == args.dead_letter_topic || args.to.as_ref() == Some(&args.dead_letter_topic) {
         return Err(Failure::usage("the two topics must differ"));
     }
@@ -95,10 +90,10 @@ pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {
     let mut summary = Summary::default();
     let is_stopping = Cell::new(false);
     let work = Box::pin(async {
-        let cluster = session::cluster(&args.connect)?;
+        let cluster = session.cluster()?;
         Ok(redrive::run(cluster, &options, &is_stopping, &mut summary).await?)
     });
-    let result = session::run(session::stop_gracefully(&is_stopping, work));
+    let result = session::stop_gracefully(&is_stopping, work).await;
     for Unsent { letter, reason } in &summary.unsent {
         let position =
             format!("{}-{} offset {}", args.dead_letter_topic, letter.partition, letter.offset);

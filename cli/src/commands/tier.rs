@@ -11,15 +11,13 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::{Connected, Session};
 
 const RESTORE_FAILS: &str = "a restore would fail or be incomplete";
 /// The number of partitions that are verified or cleaned up at once.
 const WORKERS: usize = 8;
 
-/// Inspect and maintain tiered storage.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TierArgs {
     #[command(subcommand)]
@@ -29,23 +27,19 @@ pub(crate) struct TierArgs {
 #[derive(Debug, Subcommand)]
 enum TierCommand {
     /// Show the health of the bucket and the number of records in each tier
-    Status(StatusArgs),
+    Status(Connected<StatusArgs>),
     /// Verify the checksums of all segments in the bucket, and check that a restore would work
-    Verify(VerifyArgs),
+    Verify(Connected<VerifyArgs>),
     /// Delete unreferenced objects now instead of waiting for the daily cleanup
-    Gc(GcArgs),
+    Gc(Connected<GcArgs>),
 }
 
-/// Show the health of the bucket and the number of records in each tier.
 #[derive(Debug, clap::Args)]
 struct StatusArgs {
     /// Topics to include [default: all]
     topics: Vec<String>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 /// Verify the checksums of all segments in the bucket. The leaders read each segment once and
@@ -54,17 +48,12 @@ struct StatusArgs {
 struct VerifyArgs {
     /// Topics to include [default: all]
     topics: Vec<String>,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 /// Delete unreferenced objects: those left by brokers that crashed during an upload, and those of
 /// deleted topics. Objects younger than `klamm.tier.grace.ms` are kept.
 #[derive(Debug, clap::Args)]
-struct GcArgs {
-    #[command(flatten)]
-    connect: ConnectionArgs,
-}
+struct GcArgs {}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -126,27 +115,21 @@ struct RecordCounts {
     local_only: i64,
 }
 
-/// Runs the subcommand.
 pub(crate) fn run(args: &TierArgs) -> Result<(), Failure> {
-    session::run(async {
-        match &args.command {
-            TierCommand::Status(args) => {
-                let status = status(&session::admin(&args.connect)?, &args.topics).await?;
-                match args.output {
-                    Format::Json => output::json(&status)?,
-                    Format::Text => print(&status)?,
-                }
-                let Some(first) = status.leaderless.first() else { return Ok(()) };
-                let count = output::pluralize(status.leaderless.len(), "partition");
-                Err(Failure::new(format!(
-                    "the counts leave out {count} without a leader, such as {first}"
-                ))
-                .hint("see `klamm doctor`"))
-            }
-            TierCommand::Verify(args) => verify(&args.connect, &args.topics).await,
-            TierCommand::Gc(args) => gc(&args.connect).await,
-        }
-    })
+    match &args.command {
+        TierCommand::Status(args) => args.run(show_status),
+        TierCommand::Verify(args) => args.run(verify),
+        TierCommand::Gc(args) => args.run(gc),
+    }
+}
+
+async fn show_status(args: &StatusArgs, session: &Session) -> Result<(), Failure> {
+    let status = status(&session.admin()?, &args.topics).await?;
+    args.output.print(&status, print)?;
+    let Some(first) = status.leaderless.first() else { return Ok(()) };
+    let count = output::pluralize(status.leaderless.len(), "partition");
+    Err(Failure::new(format!("the counts leave out {count} without a leader, such as {first}"))
+        .hint("see `klamm doctor`"))
 }
 
 /// The totals of a verification.
@@ -159,10 +142,11 @@ struct Verified {
     unfinished: u64,
 }
 
-async fn verify(connect: &ConnectionArgs, names: &[String]) -> Result<(), Failure> {
-    let admin = &session::admin(connect)?;
+async fn verify(args: &VerifyArgs, session: &Session) -> Result<(), Failure> {
+    let names = &args.topics;
+    let admin = &session.admin()?;
     let Verified { segments, bytes, damaged, unfinished } =
-        verify_segments(connect, partitions(admin, names).await?).await?;
+        verify_segments(session, partitions(admin, names).await?).await?;
     let size = indicatif::HumanBytes(bytes);
     if damaged == 0 {
         output::line(format_args!("{segments} segments ({size}) are intact"))?;
@@ -219,11 +203,11 @@ fn require_restorable(restore: &Restorability) -> Result<(), Failure> {
 }
 
 async fn verify_segments(
-    connect: &ConnectionArgs,
+    session: &Session,
     partitions: BTreeSet<TopicPartition>,
 ) -> Result<Verified, Failure> {
     let verified = RefCell::new(Verified::default());
-    let unfinished = for_each_partition(connect, partitions, async |admin, partition, bar| {
+    let unfinished = for_each_partition(session, partitions, async |admin, partition, bar| {
         let mut from = 0;
         while let Some(segment) = admin.verify_segment(partition, from).await? {
             if std::mem::replace(&mut from, segment.next_offset) == segment.next_offset {
@@ -247,7 +231,7 @@ async fn verify_segments(
 
 /// Runs `work` for several partitions at once, and returns for how many it has failed.
 async fn for_each_partition(
-    connect: &ConnectionArgs,
+    session: &Session,
     partitions: BTreeSet<TopicPartition>,
     work: impl AsyncFn(&Admin, &TopicPartition, &indicatif::ProgressBar) -> Result<(), client::Error>,
 ) -> Result<u64, Failure> {
@@ -256,7 +240,7 @@ async fn for_each_partition(
     let next = || remaining.borrow_mut().next();
     let worker = async |_| {
         // A connection runs one request at a time.
-        let admin = session::admin(connect)?;
+        let admin = session.admin()?;
         let mut failed = 0;
         while let Some(partition) = next() {
             if let Err(error) = work(&admin, partition, &bar).await {
@@ -284,11 +268,11 @@ async fn skip_partition(
     bar.suspend(|| output::line(&error))
 }
 
-async fn gc(connect: &ConnectionArgs) -> Result<(), Failure> {
-    let admin = session::admin(connect)?;
+async fn gc(_: &GcArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
     let removed = Cell::new(0);
     let unfinished =
-        for_each_partition(connect, partitions(&admin, &[]).await?, async |admin, partition, _| {
+        for_each_partition(session, partitions(&admin, &[]).await?, async |admin, partition, _| {
             let count = admin.delete_orphans(partition).await?;
             removed.set(removed.get() + count);
             Ok(())

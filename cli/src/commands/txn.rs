@@ -6,23 +6,21 @@ use diagnostics::shell;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table, printable};
-use crate::session;
+use crate::output::{self, Format, Table, printable};
+use crate::session::{Connected, Session};
 
 const STATES: [&str; 6] =
     ["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"];
 
-/// List, describe and abort transactions.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TxnCommand {
     /// List transactional ids with their state
     #[command(visible_alias = "ls")]
-    List(ListArgs),
+    List(Connected<ListArgs>),
     /// Show the producer, timeout and partitions of a transactional id
-    Describe(DescribeArgs),
+    Describe(Connected<DescribeArgs>),
     /// Abort an open transaction and fence its producer, or abort a hanging transaction
-    Abort(AbortArgs),
+    Abort(Connected<AbortArgs>),
 }
 
 #[derive(Debug, clap::Args)]
@@ -33,22 +31,16 @@ pub(crate) struct ListArgs {
     /// Only the id that has this producer id
     #[arg(long, value_name = "ID")]
     producer_id: Option<i64>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DescribeArgs {
     /// Transactional id
     id: String,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Debug, clap::Args)]
@@ -69,8 +61,6 @@ pub(crate) struct AbortArgs {
     /// Producer id of a hanging transaction
     #[arg(long, value_name = "ID")]
     producer_id: Option<i64>,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 #[derive(Serialize)]
@@ -100,27 +90,16 @@ struct Description {
     partitions: Vec<String>,
 }
 
-/// Runs the subcommand.
 pub(crate) fn run(command: &TxnCommand) -> Result<(), Failure> {
     match command {
-        TxnCommand::List(args) => session::run(list(args)),
-        TxnCommand::Describe(args) => session::run(describe(args)),
-        TxnCommand::Abort(args) => session::run(async {
-            let admin = session::admin(&args.connect)?;
-            match (&args.id, &args.topic, args.partition.zip(args.producer_id)) {
-                (Some(id), ..) => abort(&admin, id).await,
-                (None, Some(topic), Some((index, producer_id))) => {
-                    abort_hanging(&admin, &TopicPartition::new(topic, index), producer_id).await
-                }
-                _ => unreachable!("the parser requires an id or all three options"),
-            }
-        }),
+        TxnCommand::List(args) => args.run(list),
+        TxnCommand::Describe(args) => args.run(describe),
+        TxnCommand::Abort(args) => args.run(abort),
     }
 }
 
-async fn list(args: &ListArgs) -> Result<(), Failure> {
-    let mut transactions =
-        session::admin(&args.connect)?.list_transactions(args.producer_id.as_slice()).await?;
+async fn list(args: &ListArgs, session: &Session) -> Result<(), Failure> {
+    let mut transactions = session.admin()?.list_transactions(args.producer_id.as_slice()).await?;
     transactions
         .retain(|it| args.state.as_ref().is_none_or(|state| state.eq_ignore_ascii_case(&it.state)));
     if args.output == Format::Json {
@@ -138,8 +117,8 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
     table.print()
 }
 
-async fn describe(args: &DescribeArgs) -> Result<(), Failure> {
-    let transaction = session::admin(&args.connect)?.describe_transaction(&args.id).await?;
+async fn describe(args: &DescribeArgs, session: &Session) -> Result<(), Failure> {
+    let transaction = session.admin()?.describe_transaction(&args.id).await?;
     let transaction = Description {
         row: transaction.listing.into(),
         producer_epoch: transaction.producer_epoch,
@@ -161,7 +140,18 @@ async fn describe(args: &DescribeArgs) -> Result<(), Failure> {
     table.print()
 }
 
-async fn abort(admin: &Admin, id: &str) -> Result<(), Failure> {
+async fn abort(args: &AbortArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    match (&args.id, &args.topic, args.partition.zip(args.producer_id)) {
+        (Some(id), ..) => abort_by_id(&admin, id).await,
+        (None, Some(topic), Some((index, producer_id))) => {
+            abort_hanging(&admin, &TopicPartition::new(topic, index), producer_id).await
+        }
+        _ => unreachable!("the parser requires an id or all three options"),
+    }
+}
+
+async fn abort_by_id(admin: &Admin, id: &str) -> Result<(), Failure> {
     let transaction = admin.describe_transaction(id).await?;
     let (name, state) = (printable(id), &transaction.listing.state);
     if state != "Ongoing" {

@@ -4,7 +4,6 @@ use clap::{Args as _, Command, FromArgMatches as _};
 
 use crate::commands::cluster::ClusterArgs;
 
-/// Move leadership and replicas off a broker.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The drain continues after this command exits; cancel it with `kubectl klamm \

@@ -13,7 +13,6 @@ use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
 
-/// Stop a broker for maintenance, keeping its pod and volume.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Leadership moves to other brokers. A fenced broker counts as down, which can \

@@ -27,6 +27,7 @@ use crate::commands::{
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 use crate::options::Wait;
+use crate::session::Connected;
 use crate::suggestions;
 
 mod connector;
@@ -77,23 +78,23 @@ enum Command {
     /// Show a Cluster with its brokers, topics and groups
     Status,
     /// Show live activity of brokers, topics and groups
-    Top(top::TopArgs),
+    Top(Connected<top::TopArgs>),
     /// Diagnose a Cluster and suggest fixes
     Doctor(doctor::ExamineArgs),
     /// Estimate the monthly cost of traffic between zones
-    Cost(crate::commands::cost::CostArgs),
+    Cost(Connected<crate::commands::cost::CostArgs>),
     /// Create a support bundle
     Report(report::KubernetesReportArgs),
     /// Forward a local port to each broker until Ctrl-C
     Forward,
     /// Produce records, one per input line
-    Produce(produce::ProduceArgs),
+    Produce(Connected<produce::ProduceArgs>),
     /// Consume records and print them
-    Consume(consume::ConsumeArgs),
+    Consume(Connected<consume::ConsumeArgs>),
     /// Open the web console
     Console(console::ConsoleArgs),
     /// Send dead letters back to the topic that they came from
-    Redrive(redrive::RedriveArgs),
+    Redrive(Connected<redrive::RedriveArgs>),
     /// List, describe, create, alter, reassign and delete topics
     Topic(topic::TopicArgs),
     /// List, describe, reset and delete consumer groups
@@ -113,11 +114,11 @@ enum Command {
     /// Inspect and maintain tiered storage
     Tier(tier::TierArgs),
     /// List, create and delete users, and change their passwords
-    User(access::user::UserArgs),
+    User(Connected<access::user::UserArgs>),
     /// List, add and delete ACLs
-    Acl(access::acl::AclArgs),
+    Acl(Connected<access::acl::AclArgs>),
     /// List, set and delete quotas
-    Quota(access::quota::QuotaArgs),
+    Quota(Connected<access::quota::QuotaArgs>),
     /// Restart brokers safely, one at a time
     Restart(restart::RestartArgs),
     /// Move leadership and replicas off a broker
@@ -209,20 +210,22 @@ pub(crate) fn run() -> Result<(), Failure> {
     match args.command {
         Command::Connector(_) => unreachable!("it needs no Cluster, and has run above"),
         Command::Status => status::show(&kubectl, &cluster),
-        Command::Cost(args) => forwarded(&|| crate::commands::cost::run(&args)),
-        Command::Top(args) => forwarded(&|| top::run(&args)),
+        Command::Cost(args) => forwarded(&|| args.run(crate::commands::cost::run)),
+        Command::Top(args) => forwarded(&|| args.run(top::run)),
         Command::Doctor(args) => diagnostics::run_doctor(&kubectl, &cluster, &args),
         Command::Report(args) => report::run(&kubectl, &cluster, &args),
         Command::Forward => forward::run_until_stopped(&kubectl, &cluster),
         Command::Console(args) => console::run(&kubectl, &cluster, &args),
-        Command::Produce(args) => forwarded(&|| produce::run(&args)),
+        Command::Produce(args) => forwarded(&|| args.run(produce::run)),
         // Its programs may connect to localhost:9092, which must lead to this Cluster for as long as they run.
-        Command::Consume(args) if args.runs_programs() => {
+        Command::Consume(args) if args.args.runs_programs() => {
             let others = target::check_bootstrap(&matches, &cluster)?;
-            forward::with_brokers_for_programs(&kubectl, &cluster, others, || consume::run(&args))
+            forward::with_brokers_for_programs(&kubectl, &cluster, others, || {
+                args.run(consume::run)
+            })
         }
-        Command::Consume(args) => forwarded(&|| consume::run(&args)),
-        Command::Redrive(args) => forwarded(&|| redrive::run(&args)),
+        Command::Consume(args) => forwarded(&|| args.run(consume::run)),
+        Command::Redrive(args) => forwarded(&|| args.run(redrive::run)),
         Command::Restart(args) => restart::run(&kubectl, &cluster, &args),
         Command::Drain(args) => forwarded(&|| cluster::run(&args.to_cluster_args())),
         Command::Replace(args) => replace::run(&kubectl, &cluster, &args),
@@ -236,9 +239,9 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Cluster(args) => forwarded(&|| cluster::run(&args)),
         Command::Topic(args) => forwarded(&|| topic::run(&args)),
         Command::Group(args) => forwarded(&|| group::run(&args)),
-        Command::User(args) => forwarded(&|| access::user::run(&args)),
-        Command::Acl(args) => forwarded(&|| access::acl::run(&args)),
-        Command::Quota(args) => forwarded(&|| access::quota::run(&args)),
+        Command::User(args) => forwarded(&|| args.run(access::user::run)),
+        Command::Acl(args) => forwarded(&|| args.run(access::acl::run)),
+        Command::Quota(args) => forwarded(&|| args.run(access::quota::run)),
         Command::Schema(command) => forwarded(&|| schema::run(&command)),
         Command::Mirror(command) => forwarded(&|| crate::commands::mirror::run(&command)),
         Command::Txn(command) => forwarded(&|| txn::run(&command)),

@@ -6,7 +6,6 @@ use super::runner::{Kubectl, is_observed, name_of, text};
 use crate::failure::Failure;
 use crate::output;
 
-/// Upgrade the brokers to another image.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Brokers restart one at a time. To roll back, run this command with the previous \

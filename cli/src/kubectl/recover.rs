@@ -15,7 +15,6 @@ use crate::failure::Failure;
 use crate::options::Wait;
 use crate::output;
 
-/// Rebuild the metadata quorum after lost disks or a restore of snapshots.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "After most voters have lost their disks, name a broker. It is restarted. Without \

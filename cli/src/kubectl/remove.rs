@@ -13,7 +13,6 @@ use super::runner::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::output;
 
-/// Remove the first or last broker of a pool.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The broker is drained, stopped and unregistered. To cancel before that \
                   finishes, restore the previous number of replicas in the Cluster.")]

@@ -18,12 +18,12 @@ use super::restart::pods_of;
 use super::runner::{Kubectl, check_owner};
 use crate::failure::Failure;
 use crate::options::{ConnectionArgs, Wait};
-use crate::{output, session};
+use crate::output;
+use crate::session::{self, Session};
 
 /// How long the lease blocks other restarts before the broker must renew it.
 const LEASE_TTL: Duration = Duration::from_secs(180);
 
-/// Replace a broker's volume with an empty one and copy its data from other replicas.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The command refuses if the broker has the only copy of any records, or cannot \
@@ -57,10 +57,10 @@ fn replace(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(),
     let pods: Vec<Pod> = kubectl.get_as(&["pods", &pod, "--ignore-not-found"])?;
     pods.iter().try_for_each(|pod| check_owner(pod, cluster))?;
     // Bootstrap from all brokers, because the one being replaced may be unresponsive.
-    let connect = ConnectionArgs::plaintext(forward::addresses(cluster));
-    let before = session::run(check_replaceable(&connect, args))?;
+    let session = Session::new(ConnectionArgs::plaintext(forward::addresses(cluster)));
+    let before = session::run(check_replaceable(&session, args))?;
     if before.is_some() {
-        session::run(acquire_lease(&connect, id))?;
+        session::run(acquire_lease(&session, id))?;
     }
     claims.iter().try_for_each(|claim| kubectl.delete("persistentvolumeclaims", claim))?;
     pods.iter().try_for_each(|pod| kubectl.delete("pods", pod))?;
@@ -78,7 +78,7 @@ fn replace(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(),
     args.wait.until_zero(count, "replicas", || {
         kubectl.reload(cluster)?;
         // Requests may fail briefly while the broker restarts.
-        let current = session::run(describe_broker(&connect, id)).unwrap_or_default();
+        let current = session::run(describe_broker(&session, id)).unwrap_or_default();
         Ok(current.filter(has_rejoined).map_or(count, |it| {
             let lagging = it.lagging.unwrap_or(it.replicas - it.in_sync);
             u64::try_from(lagging).unwrap_or(0)
@@ -89,13 +89,13 @@ fn replace(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(),
 
 /// Returns the broker's current state. Fails if losing its disk is unsafe.
 async fn check_replaceable(
-    connect: &ConnectionArgs,
+    session: &Session,
     args: &ReplaceArgs,
 ) -> Result<Option<BrokerDetails>, Failure> {
-    let details = describe_broker(connect, args.broker).await?;
+    let details = describe_broker(session, args.broker).await?;
     // A broker that never registered holds no data.
     if details.is_some() {
-        let restart_check = session::admin(connect)?.restart_check(&[args.broker]).await?;
+        let restart_check = session.admin()?.restart_check(&[args.broker]).await?;
         check_disk_loss(args.broker, args.accept_data_loss, &restart_check)?;
     }
     Ok(details)
@@ -130,17 +130,13 @@ fn check_disk_loss(
     }
 }
 
-async fn describe_broker(
-    connect: &ConnectionArgs,
-    id: i32,
-) -> Result<Option<BrokerDetails>, Failure> {
-    let brokers = session::admin(connect)?.describe_brokers().await?;
+async fn describe_broker(session: &Session, id: i32) -> Result<Option<BrokerDetails>, Failure> {
+    let brokers = session.admin()?.describe_brokers().await?;
     Ok(brokers.into_iter().find(|broker| broker.id == id))
 }
 
-async fn acquire_lease(connect: &ConnectionArgs, id: i32) -> Result<(), Failure> {
-    let result =
-        session::admin(connect)?.acquire_lease(id, &format!("broker-{id}"), LEASE_TTL).await;
+async fn acquire_lease(session: &Session, id: i32) -> Result<(), Failure> {
+    let result = session.admin()?.acquire_lease(id, &format!("broker-{id}"), LEASE_TTL).await;
     result.map(drop).map_err(|error| {
         Failure::from(error).or_hint("nothing was changed; try again once all brokers are in sync")
     })

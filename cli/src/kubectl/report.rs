@@ -29,7 +29,6 @@ const MAX_LOG_BYTES: usize = 8 << 20;
 /// The label selector for the operator's pods.
 const OPERATOR_SELECTOR: &str = "app.kubernetes.io/name=klamm,app.kubernetes.io/component=operator";
 
-/// Create a support bundle.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The bundle contains the Cluster's resources, pods, volumes and Events, the logs \

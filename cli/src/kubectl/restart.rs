@@ -14,7 +14,6 @@ use crate::output;
 /// The pod annotation that requests a restart from the operator.
 const RESTART_ANNOTATION: &str = "klamm.io/restart=asked";
 
-/// Restart brokers safely, one at a time.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The operator restarts one broker at a time, the active controller last, and \

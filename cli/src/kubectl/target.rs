@@ -9,7 +9,7 @@ use super::runner::{name_of, text};
 use crate::failure::Failure;
 use crate::options::ConnectionArgs;
 use crate::security::{self, SecurityArgs};
-use crate::session;
+use crate::session::{self, Session};
 
 const BOOTSTRAP: &str = "bootstrap";
 
@@ -64,8 +64,8 @@ pub(super) fn check_bootstrap(
 }
 
 fn cluster_id_at(server: &str) -> Result<String, Failure> {
-    let connect = ConnectionArgs::plaintext(vec![server.to_owned()]);
-    let metadata = session::run(async { Ok(session::admin(&connect)?.topics(Some(&[])).await?) })?;
+    let session = Session::new(ConnectionArgs::plaintext(vec![server.to_owned()]));
+    let metadata = session::run(async { Ok(session.admin()?.topics(Some(&[])).await?) })?;
     Ok(metadata.cluster_id.unwrap_or_default())
 }
 

@@ -49,7 +49,6 @@ use view::View;
 /// How often the manifests are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Run a local cluster, optionally from YAML manifests.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Without --file, this runs one broker in a cluster named \"local\", with a schema registry. Data \

@@ -7,16 +7,13 @@ use diagnostics::names::{check_acl, operation_names, visible};
 use wire::acl::{Acl, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AclArgs {
     #[command(subcommand)]
     command: AclCommand,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -26,8 +23,7 @@ enum AclCommand {
     List {
         #[command(flatten)]
         selection: Selection,
-        /// Output format
-        #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+        #[command(flatten)]
         output: Format,
     },
     /// Add ACLs
@@ -94,8 +90,7 @@ struct Change {
     /// Show the ACLs without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     output: Format,
 }
 
@@ -207,26 +202,24 @@ impl Change {
     }
 }
 
-pub(crate) fn run(args: &AclArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        match &args.command {
-            AclCommand::List { selection, output } => {
-                print(&find(&admin, &selection.filters(PatternType::Match)).await?, *output)
-            }
-            AclCommand::Add { change, verbatim } => {
-                let acls = change.acls()?;
-                if !verbatim {
-                    acls.iter().try_for_each(check_acl)?;
-                }
-                if !change.dry_run {
-                    admin.create_acls(&acls).await?;
-                }
-                change.report(&acls, "added", "would add")
-            }
-            AclCommand::Delete { change, all } => delete(&admin, change, *all).await,
+pub(crate) async fn run(args: &AclArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    match &args.command {
+        AclCommand::List { selection, output } => {
+            print(&find(&admin, &selection.filters(PatternType::Match)).await?, *output)
         }
-    })
+        AclCommand::Add { change, verbatim } => {
+            let acls = change.acls()?;
+            if !verbatim {
+                acls.iter().try_for_each(check_acl)?;
+            }
+            if !change.dry_run {
+                admin.create_acls(&acls).await?;
+            }
+            change.report(&acls, "added", "would add")
+        }
+        AclCommand::Delete { change, all } => delete(&admin, change, *all).await,
+    }
 }
 
 async fn delete(admin: &Admin, change: &Change, all: bool) -> Result<(), Failure> {
@@ -291,8 +284,5 @@ fn print(acls: &[Acl], format: Format) -> Result<(), Failure> {
         table.row(cells.map(visible));
         rows.push(FIELDS.into_iter().zip(cells).collect());
     }
-    match format {
-        Format::Json => output::json(&rows),
-        Format::Text => table.print(),
-    }
+    format.print(&rows, |_| table.print())
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
+use crate::output::{self, Format, Table};
 use crate::security::{self, files};
 use crate::session;
 
@@ -39,8 +39,7 @@ pub(crate) enum ProfileCommand {
     /// List profiles
     #[command(visible_alias = "ls")]
     List {
-        /// Output format
-        #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+        #[command(flatten)]
         output: Format,
     },
     /// Delete a profile
@@ -146,8 +145,5 @@ fn list(format: Format) -> Result<(), Failure> {
             "default": is_default,
         }));
     }
-    match format {
-        Format::Json => output::json(&rows),
-        Format::Text => table.print(),
-    }
+    format.print(&rows, |_| table.print())
 }

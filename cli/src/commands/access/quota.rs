@@ -8,9 +8,8 @@ use diagnostics::names::{check_name, visible};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
 const KEYS: [&str; 4] =
     ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "connection_creation_rate"];
@@ -19,8 +18,6 @@ const KEYS: [&str; 4] =
 pub(crate) struct QuotaArgs {
     #[command(subcommand)]
     command: QuotaCommand,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -30,8 +27,7 @@ enum QuotaCommand {
     List {
         #[command(flatten)]
         entity: EntityArgs,
-        /// Output format
-        #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+        #[command(flatten)]
         output: Format,
     },
     /// Set quotas, which apply to each broker separately
@@ -136,53 +132,49 @@ fn describe(entity: &QuotaEntity) -> String {
     parts.collect::<Vec<_>>().join(" ")
 }
 
-pub(crate) fn run(args: &QuotaArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        match &args.command {
-            QuotaCommand::List { entity, output } => list(&admin, &entity.filter(), *output).await,
-            QuotaCommand::Set { entity, limits, verbatim } => {
-                let entity = entity.required()?;
-                if !verbatim {
-                    for (kind, name) in &entity {
-                        check_name(kind, name.as_deref().unwrap_or_default())?;
-                    }
+pub(crate) async fn run(args: &QuotaArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    match &args.command {
+        QuotaCommand::List { entity, output } => list(&admin, &entity.filter(), *output).await,
+        QuotaCommand::Set { entity, limits, verbatim } => {
+            let entity = entity.required()?;
+            if !verbatim {
+                for (kind, name) in &entity {
+                    check_name(kind, name.as_deref().unwrap_or_default())?;
                 }
-                let values = [
-                    limits.producer_byte_rate,
-                    limits.consumer_byte_rate,
-                    limits.request_percentage,
-                    limits.connection_creation_rate.map(f64::from),
-                ];
-                let changes: Vec<_> =
-                    KEYS.into_iter().zip(values).filter(|(_, it)| it.is_some()).collect();
-                admin.alter_quotas(&entity, &changes).await?;
-                output::line(format_args!(
-                    "set {} for {}",
-                    output::pluralize(changes.len(), "quota"),
-                    describe(&entity)
-                ))
             }
-            QuotaCommand::Delete { entity, quotas } => {
-                let entity = entity.required()?;
-                let stored =
-                    admin.describe_quotas(&entity).await?.remove(&entity).unwrap_or_default();
-                let selected =
-                    stored.keys().filter(|key| quotas.is_empty() || quotas.contains(key));
-                let changes: Vec<_> = selected.map(|key| (key.as_str(), None)).collect();
-                if changes.is_empty() {
-                    return Err(Failure::new(format!("{} has no such quota", describe(&entity)))
-                        .hint("see `klamm quota list`"));
-                }
-                admin.alter_quotas(&entity, &changes).await?;
-                output::line(format_args!(
-                    "deleted {} of {}",
-                    output::pluralize(changes.len(), "quota"),
-                    describe(&entity)
-                ))
-            }
+            let values = [
+                limits.producer_byte_rate,
+                limits.consumer_byte_rate,
+                limits.request_percentage,
+                limits.connection_creation_rate.map(f64::from),
+            ];
+            let changes: Vec<_> =
+                KEYS.into_iter().zip(values).filter(|(_, it)| it.is_some()).collect();
+            admin.alter_quotas(&entity, &changes).await?;
+            output::line(format_args!(
+                "set {} for {}",
+                output::pluralize(changes.len(), "quota"),
+                describe(&entity)
+            ))
         }
-    })
+        QuotaCommand::Delete { entity, quotas } => {
+            let entity = entity.required()?;
+            let stored = admin.describe_quotas(&entity).await?.remove(&entity).unwrap_or_default();
+            let selected = stored.keys().filter(|key| quotas.is_empty() || quotas.contains(key));
+            let changes: Vec<_> = selected.map(|key| (key.as_str(), None)).collect();
+            if changes.is_empty() {
+                return Err(Failure::new(format!("{} has no such quota", describe(&entity)))
+                    .hint("see `klamm quota list`"));
+            }
+            admin.alter_quotas(&entity, &changes).await?;
+            output::line(format_args!(
+                "deleted {} of {}",
+                output::pluralize(changes.len(), "quota"),
+                describe(&entity)
+            ))
+        }
+    }
 }
 
 async fn list(admin: &Admin, filter: &QuotaEntity, format: Format) -> Result<(), Failure> {
@@ -198,8 +190,5 @@ async fn list(admin: &Admin, filter: &QuotaEntity, format: Format) -> Result<(),
         }
         rows.push(json!({ "entity": entity, "quotas": quotas }));
     }
-    match format {
-        Format::Json => output::json(&rows),
-        Format::Text => table.print(),
-    }
+    format.print(&rows, |_| table.print())
 }

@@ -13,18 +13,15 @@ use diagnostics::names::{check_name, visible};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
+use crate::output::{self, Format, Table};
 use crate::owner::Owner;
 use crate::security::password;
-use crate::session;
+use crate::session::{self, Session};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct UserArgs {
     #[command(subcommand)]
     command: UserCommand,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -32,8 +29,7 @@ enum UserCommand {
     /// List users and their mechanisms
     #[command(visible_alias = "ls")]
     List {
-        /// Output format
-        #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+        #[command(flatten)]
         output: Format,
     },
     /// Create a user with a password
@@ -82,57 +78,55 @@ fn hash(name: &str) -> Result<Hash, &'static str> {
     }
 }
 
-pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
-    session::run(async {
-        let options = session::options(&args.connect)?;
-        let login = options.security.login.as_deref().map(auth::Login::mechanism);
-        let admin = Admin::new(session::client(options.clone()));
-        if let UserCommand::Create { credential: CredentialArgs { name, .. }, .. }
-        | UserCommand::SetPassword(CredentialArgs { name, .. })
-        | UserCommand::Revoke { name }
-        | UserCommand::Delete { name } = &args.command
-            && let Some(warning) = admin.static_user_warning(name).await?
-        {
-            output::warning(output::printable(&warning));
+pub(crate) async fn run(args: &UserArgs, session: &Session) -> Result<(), Failure> {
+    let options = session.options()?;
+    let login = options.security.login.as_deref().map(auth::Login::mechanism);
+    let admin = Admin::new(session::client(options.clone()));
+    if let UserCommand::Create { credential: CredentialArgs { name, .. }, .. }
+    | UserCommand::SetPassword(CredentialArgs { name, .. })
+    | UserCommand::Revoke { name }
+    | UserCommand::Delete { name } = &args.command
+        && let Some(warning) = admin.static_user_warning(name).await?
+    {
+        output::warning(output::printable(&warning));
+    }
+    match &args.command {
+        UserCommand::List { output } => list(&admin, *output).await,
+        UserCommand::Revoke { name } => revoke(&admin, name).await,
+        UserCommand::Create { credential, mechanism } => {
+            let name = &credential.name;
+            check_name("user", name)?;
+            if !admin.describe_credentials(Some(name)).await?.is_empty() {
+                return Err(Failure::new(format!("user {name:?} already exists"))
+                    .hint("use `klamm user set-password`"));
+            }
+            credential
+                .store(
+                    &admin,
+                    &options,
+                    mechanism.iter().map(|hash| (*hash, *scram::ITERATIONS.start())),
+                    "created",
+                )
+                .await
         }
-        match &args.command {
-            UserCommand::List { output } => list(&admin, *output).await,
-            UserCommand::Revoke { name } => revoke(&admin, name).await,
-            UserCommand::Create { credential, mechanism } => {
-                let name = &credential.name;
-                check_name("user", name)?;
-                if !admin.describe_credentials(Some(name)).await?.is_empty() {
-                    return Err(Failure::new(format!("user {name:?} already exists"))
-                        .hint("use `klamm user set-password`"));
-                }
-                credential
-                    .store(
-                        &admin,
-                        &options,
-                        mechanism.iter().map(|hash| (*hash, *scram::ITERATIONS.start())),
-                        "created",
-                    )
-                    .await
-            }
-            UserCommand::SetPassword(credential) => {
-                let stored = existing(&admin, &credential.name, login).await?;
-                credential
-                    .store(
-                        &admin,
-                        &options,
-                        stored.iter().map(|it| (it.hash, it.iterations.unsigned_abs())),
-                        "changed the password of",
-                    )
-                    .await
-            }
-            UserCommand::Delete { name } => {
-                for stored in existing(&admin, name, login).await? {
-                    admin.delete_credential(name, stored.hash).await?;
-                }
-                output::line(format_args!("deleted user {}", visible(name)))
-            }
+        UserCommand::SetPassword(credential) => {
+            let stored = existing(&admin, &credential.name, login).await?;
+            credential
+                .store(
+                    &admin,
+                    &options,
+                    stored.iter().map(|it| (it.hash, it.iterations.unsigned_abs())),
+                    "changed the password of",
+                )
+                .await
         }
-    })
+        UserCommand::Delete { name } => {
+            for stored in existing(&admin, name, login).await? {
+                admin.delete_credential(name, stored.hash).await?;
+            }
+            output::line(format_args!("deleted user {}", visible(name)))
+        }
+    }
 }
 
 /// A user's credentials. The one for the mechanism of `login` is last, because changing it may end this session.
@@ -299,8 +293,5 @@ async fn list(admin: &Admin, format: Format) -> Result<(), Failure> {
         ]);
         rows.push(json!({ "name": user, "mechanism": mechanism, "iterations": iterations, "owner": owner }));
     }
-    match format {
-        Format::Json => output::json(&rows),
-        Format::Text => table.print(),
-    }
+    format.print(&rows, |_| table.print())
 }

@@ -7,14 +7,13 @@ use client::admin::{BalancePlan, PlannedChange, PlannedLoad};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::{self, ConnectionArgs};
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::options;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
 /// How often to poll for progress. Each poll makes the controller compute a new plan.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Show or apply a plan that evens out load across brokers.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The balancer first spreads replicas across racks, then evens out replica \
                   counts, each topic's replicas, disk usage, write traffic and leaders. It pauses while a broker is draining, replicas \
@@ -31,11 +30,8 @@ pub(super) struct BalanceArgs {
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = options::duration)]
     within: Duration,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Debug, Serialize)]
@@ -98,22 +94,19 @@ impl From<BalancePlan> for Plan {
     }
 }
 
-pub(super) fn run(args: &BalanceArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        if args.stop {
-            admin.balance(false).await?;
-            return output::line("balancing stopped; moves in progress will finish");
-        }
-        let plan =
-            if args.apply { admin.balance(true).await? } else { admin.balance_plan().await? };
-        let remaining = plan.remaining();
-        show(plan, args.output)?;
-        match args.apply {
-            true => wait(&admin, args, remaining).await,
-            false => Ok(()),
-        }
-    })
+pub(super) async fn run(args: &BalanceArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    if args.stop {
+        admin.balance(false).await?;
+        return output::line("balancing stopped; moves in progress will finish");
+    }
+    let plan = if args.apply { admin.balance(true).await? } else { admin.balance_plan().await? };
+    let remaining = plan.remaining();
+    show(plan, args.output)?;
+    match args.apply {
+        true => wait(&admin, args, remaining).await,
+        false => Ok(()),
+    }
 }
 
 fn show(plan: BalancePlan, format: Format) -> Result<(), Failure> {

@@ -7,13 +7,13 @@ use client::Admin;
 use client::admin::{BrokerDetails, DrainMode};
 
 use crate::failure::Failure;
-use crate::options::{ConnectionArgs, Wait};
-use crate::{output, session};
+use crate::options::Wait;
+use crate::output;
+use crate::session::Session;
 
 /// How often to poll the progress of a drain.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Move leadership and replicas off a broker.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Replicas move to running brokers that are not cordoned or draining, at most \
@@ -28,8 +28,6 @@ pub(super) struct DrainArgs {
     leadership: bool,
     #[command(flatten)]
     wait: Wait,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 /// A broker.
@@ -37,11 +35,8 @@ pub(super) struct DrainArgs {
 pub(super) struct BrokerArgs {
     /// Broker id
     broker: i32,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-/// Remove a stopped, empty broker from the cluster.
 #[derive(Debug, clap::Args)]
 pub(super) struct UnregisterArgs {
     /// Broker id
@@ -49,22 +44,18 @@ pub(super) struct UnregisterArgs {
     /// Require this broker epoch, as shown by `klamm cluster brokers -o json`
     #[arg(long)]
     epoch: Option<i64>,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-pub(super) fn drain(args: &DrainArgs) -> Result<(), Failure> {
+pub(super) async fn drain(args: &DrainArgs, session: &Session) -> Result<(), Failure> {
     let id = args.broker;
     let mode = if args.leadership { DrainMode::Leadership } else { DrainMode::All };
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        admin.drain_broker(id, mode).await.map_err(with_unknown_broker_hint)?;
-        if !args.wait.is_wanted {
-            return output::line(format_args!("draining broker {id}"));
-        }
-        wait(&admin, args, mode).await?;
-        output::line(format_args!("drained broker {id}"))
-    })
+    let admin = session.admin()?;
+    admin.drain_broker(id, mode).await.map_err(with_unknown_broker_hint)?;
+    if !args.wait.is_wanted {
+        return output::line(format_args!("draining broker {id}"));
+    }
+    wait(&admin, args, mode).await?;
+    output::line(format_args!("drained broker {id}"))
 }
 
 async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Failure> {
@@ -115,29 +106,27 @@ async fn describe_broker(admin: &Admin, id: i32) -> Result<BrokerDetails, Failur
     details.ok_or_else(|| Failure::new(format!("broker {id} is no longer registered")))
 }
 
-pub(super) fn undrain(args: &BrokerArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        admin.drain_broker(args.broker, DrainMode::None).await.map_err(with_unknown_broker_hint)?;
-        output::line(format_args!("broker {} is no longer draining", args.broker))
-    })
+pub(super) async fn undrain(args: &BrokerArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    admin.drain_broker(args.broker, DrainMode::None).await.map_err(with_unknown_broker_hint)?;
+    output::line(format_args!("broker {} is no longer draining", args.broker))
 }
 
-pub(super) fn cordon(args: &BrokerArgs, is_cordoned: bool) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        admin.cordon_broker(args.broker, is_cordoned).await.map_err(with_unknown_broker_hint)?;
-        let verb = if is_cordoned { "cordoned" } else { "uncordoned" };
-        output::line(format_args!("{verb} broker {}", args.broker))
-    })
+pub(super) async fn cordon(args: &BrokerArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    admin.cordon_broker(args.broker, true).await.map_err(with_unknown_broker_hint)?;
+    output::line(format_args!("cordoned broker {}", args.broker))
 }
 
-pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        admin.unregister_broker(args.broker, args.epoch).await.map_err(with_unknown_broker_hint)?;
-        output::line(format_args!("unregistered broker {}", args.broker))
-    })
+pub(super) async fn uncordon(args: &BrokerArgs, session: &Session) -> Result<(), Failure> {
+    session.admin()?.cordon_broker(args.broker, false).await.map_err(with_unknown_broker_hint)?;
+    output::line(format_args!("uncordoned broker {}", args.broker))
+}
+
+pub(super) async fn unregister(args: &UnregisterArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    admin.unregister_broker(args.broker, args.epoch).await.map_err(with_unknown_broker_hint)?;
+    output::line(format_args!("unregistered broker {}", args.broker))
 }
 
 fn with_unknown_broker_hint(error: client::Error) -> Failure {

@@ -4,11 +4,10 @@ use client::admin::{ConfigResource, ConfigSource};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::{ConnectionArgs, config_changes, warn_if_not_set};
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::options::{config_changes, warn_if_not_set};
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
-/// Show or change broker settings.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "A change takes effect without a restart. Settings that are only read at \
                         startup are refused. `klamm cluster config --broker 1 --all` shows every setting of a broker.")]
@@ -20,44 +19,37 @@ pub(super) struct ConfigArgs {
     #[arg(short, long, requires = "broker", conflicts_with_all = ["set", "unset"])]
     all: bool,
     /// A setting to change, for example log.retention.ms=86400000; may be repeated
-    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = crate::options::setting)]
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = crate::options::setting, conflicts_with = "output")]
     set: Vec<(String, String)>,
     /// Dynamic setting to remove; may be repeated
-    #[arg(short, long, value_name = "KEY", value_delimiter = ',')]
+    #[arg(short, long, value_name = "KEY", value_delimiter = ',', conflicts_with = "output")]
     unset: Vec<String>,
     /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser, conflicts_with_all = ["set", "unset"])]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
-pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &ConfigArgs, session: &Session) -> Result<(), Failure> {
     let resource = ConfigResource::Broker(args.broker);
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        if args.dry_run || !args.set.is_empty() || !args.unset.is_empty() {
-            let changes = config_changes(args.set.clone(), &args.unset)?;
-            warn_if_not_set(&admin, &resource, &args.unset).await;
-            admin.alter_configs(&resource, &changes, args.dry_run).await?;
-            let outcome = if args.dry_run { "would be altered" } else { "altered" };
-            return output::line(format_args!("{resource} {outcome}"));
-        }
-        let settings = admin.describe_configs(&resource, false).await?.into_values();
-        let (mut table, mut rows) = (Table::new(&["NAME", "VALUE", "SOURCE"]), Vec::new());
-        for setting in
-            settings.filter(|setting| args.all || setting.source != ConfigSource::Default)
-        {
-            let source = setting.source.to_string();
-            let missing = if setting.is_sensitive { "[hidden]" } else { "" };
-            table.row([&*setting.name, setting.value.as_deref().unwrap_or(missing), &source]);
-            rows.push(json!({
+    let admin = session.admin()?;
+    if args.dry_run || !args.set.is_empty() || !args.unset.is_empty() {
+        let changes = config_changes(args.set.clone(), &args.unset)?;
+        warn_if_not_set(&admin, &resource, &args.unset).await;
+        admin.alter_configs(&resource, &changes, args.dry_run).await?;
+        let outcome = if args.dry_run { "would be altered" } else { "altered" };
+        return output::line(format_args!("{resource} {outcome}"));
+    }
+    let settings = admin.describe_configs(&resource, false).await?.into_values();
+    let (mut table, mut rows) = (Table::new(&["NAME", "VALUE", "SOURCE"]), Vec::new());
+    for setting in settings.filter(|setting| args.all || setting.source != ConfigSource::Default) {
+        let source = setting.source.to_string();
+        let missing = if setting.is_sensitive { "[hidden]" } else { "" };
+        table.row([&*setting.name, setting.value.as_deref().unwrap_or(missing), &source]);
+        rows.push(json!({
                 "name": setting.name, "value": setting.value, "source": source, "readOnly": setting.is_read_only,
             }));
-        }
-        if args.output == Format::Json { output::json(&rows) } else { table.print() }
-    })
+    }
+    args.output.print(&rows, |_| table.print())
 }

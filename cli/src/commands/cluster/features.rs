@@ -5,24 +5,18 @@ use client::admin::{FeatureDescription, UpgradeType};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
 /// The feature that `--level` refers to by default.
 const METADATA_VERSION: &str = "klamm.metadata.version";
 
-/// Show finalized and supported feature levels.
 #[derive(Debug, clap::Args)]
 pub(super) struct FeaturesArgs {
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
-/// Finalize a feature level to complete an upgrade.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Upgrade the brokers one at a time first. You can roll back until the new level \
@@ -45,8 +39,6 @@ pub(super) struct FinalizeArgs {
     /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -81,45 +73,40 @@ fn row((feature, description): (String, FeatureDescription)) -> Row {
     }
 }
 
-pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
-    session::run(async {
-        let mut features = Vec::from_iter(session::admin(&args.connect)?.features().await?);
-        // Existing scripts expect the metadata version in the first row.
-        features.sort_by_key(|(name, _)| name != METADATA_VERSION);
-        let rows: Vec<Row> = features.into_iter().map(row).collect();
-        if args.output == Format::Json {
-            return output::json(&rows);
-        }
-        let mut table = Table::new(&["FEATURE", "FINALIZED", "HIGHEST COMMON", "BROKERS"]);
-        for row in rows {
-            let max_common =
-                row.max_common_level.map_or("none".to_owned(), |level| level.to_string());
-            let brokers = row.brokers.iter().map(|it| match (it.min, it.max) {
-                (Some(min), Some(max)) => format!("{}: {min} to {max}", it.id),
-                _ => format!("{}: none", it.id),
-            });
-            let brokers = brokers.collect::<Vec<_>>().join(", ");
-            table.row([row.feature, row.finalized.to_string(), max_common, brokers]);
-        }
-        table.print()
-    })
+pub(super) async fn features(args: &FeaturesArgs, session: &Session) -> Result<(), Failure> {
+    let mut features = Vec::from_iter(session.admin()?.features().await?);
+    // Existing scripts expect the metadata version in the first row.
+    features.sort_by_key(|(name, _)| name != METADATA_VERSION);
+    let rows: Vec<Row> = features.into_iter().map(row).collect();
+    if args.output == Format::Json {
+        return output::json(&rows);
+    }
+    let mut table = Table::new(&["FEATURE", "FINALIZED", "HIGHEST COMMON", "BROKERS"]);
+    for row in rows {
+        let max_common = row.max_common_level.map_or("none".to_owned(), |level| level.to_string());
+        let brokers = row.brokers.iter().map(|it| match (it.min, it.max) {
+            (Some(min), Some(max)) => format!("{}: {min} to {max}", it.id),
+            _ => format!("{}: none", it.id),
+        });
+        let brokers = brokers.collect::<Vec<_>>().join(", ");
+        table.row([row.feature, row.finalized.to_string(), max_common, brokers]);
+    }
+    table.print()
 }
 
-pub(super) fn finalize(args: &FinalizeArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        finalize_feature(&admin, args.feature.as_deref().unwrap_or(METADATA_VERSION), args).await?;
-        if args.feature.is_none() && args.level.is_none() {
-            for (name, description) in admin.features().await? {
-                if name != METADATA_VERSION
-                    && description.max_common_level() > Some(description.finalized)
-                {
-                    finalize_feature(&admin, &name, args).await?;
-                }
+pub(super) async fn finalize(args: &FinalizeArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    finalize_feature(&admin, args.feature.as_deref().unwrap_or(METADATA_VERSION), args).await?;
+    if args.feature.is_none() && args.level.is_none() {
+        for (name, description) in admin.features().await? {
+            if name != METADATA_VERSION
+                && description.max_common_level() > Some(description.finalized)
+            {
+                finalize_feature(&admin, &name, args).await?;
             }
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 async fn finalize_feature(

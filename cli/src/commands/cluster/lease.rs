@@ -8,11 +8,10 @@ use client::Admin;
 
 use super::show::Lease;
 use crate::failure::Failure;
-use crate::options::{self, ConnectionArgs};
-use crate::output::{self, Format, FormatParser};
-use crate::session;
+use crate::options;
+use crate::output::{self, Format};
+use crate::session::Session;
 
-/// Show, acquire, renew or release the disruption lease.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The disruption lease permits taking one broker out of service. A cluster has \
@@ -22,11 +21,8 @@ use crate::session;
 pub(super) struct LeaseArgs {
     #[command(subcommand)]
     command: Option<LeaseCommand>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Debug, Subcommand)]
@@ -60,23 +56,21 @@ struct HolderArgs {
     holder: String,
 }
 
-pub(super) fn run(args: &LeaseArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        match &args.command {
-            None => {}
-            Some(LeaseCommand::Acquire(AcquireArgs { broker, holder, ttl })) => {
-                admin.acquire_lease(*broker, holder, *ttl).await.map_err(with_lease_hint)?;
-            }
-            Some(LeaseCommand::Renew(HolderArgs { broker, holder })) => {
-                admin.renew_lease(*broker, holder).await.map_err(with_lease_hint)?;
-            }
-            Some(LeaseCommand::Release(HolderArgs { broker, holder })) => {
-                admin.release_lease(*broker, holder).await.map_err(with_lease_hint)?;
-            }
+pub(super) async fn run(args: &LeaseArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    match &args.command {
+        None => {}
+        Some(LeaseCommand::Acquire(AcquireArgs { broker, holder, ttl })) => {
+            admin.acquire_lease(*broker, holder, *ttl).await.map_err(with_lease_hint)?;
         }
-        show(args, &admin).await
-    })
+        Some(LeaseCommand::Renew(HolderArgs { broker, holder })) => {
+            admin.renew_lease(*broker, holder).await.map_err(with_lease_hint)?;
+        }
+        Some(LeaseCommand::Release(HolderArgs { broker, holder })) => {
+            admin.release_lease(*broker, holder).await.map_err(with_lease_hint)?;
+        }
+    }
+    show(args, &admin).await
 }
 
 fn with_lease_hint(error: client::Error) -> Failure {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use clap::Subcommand;
 
 use crate::failure::Failure;
+use crate::session::{self, Connected, Session};
 use crate::up::control::{self, Action};
-use crate::{output, session, status_file};
+use crate::{output, status_file};
 
 mod balance;
 mod change;
@@ -21,7 +22,6 @@ mod validate_config;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Inspect, drain, balance and upgrade brokers.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "To restart a broker, run `klamm cluster restart-check ID` and send it SIGTERM. \
@@ -39,35 +39,35 @@ pub(crate) struct ClusterArgs {
 enum ClusterCommand {
     /// Show a summary of the cluster's health
     #[command(alias = "info")]
-    Status(show::StatusArgs),
+    Status(Connected<show::StatusArgs>),
     /// List brokers with their state and partition counts
-    Brokers(show::BrokersArgs),
+    Brokers(Connected<show::BrokersArgs>),
     /// Check whether brokers can be restarted safely now
-    RestartCheck(show::RestartCheckArgs),
+    RestartCheck(Connected<show::RestartCheckArgs>),
     /// Show, acquire, renew or release the disruption lease
-    Lease(lease::LeaseArgs),
+    Lease(Connected<lease::LeaseArgs>),
     /// Move leadership and replicas off a broker
-    Drain(change::DrainArgs),
+    Drain(Connected<change::DrainArgs>),
     /// Cancel a drain and restore the broker's preferred leadership
-    Undrain(change::BrokerArgs),
+    Undrain(Connected<change::BrokerArgs>),
     /// Stop placing new replicas on a broker
-    Cordon(change::BrokerArgs),
+    Cordon(Connected<change::BrokerArgs>),
     /// Allow new replicas on a broker again
-    Uncordon(change::BrokerArgs),
+    Uncordon(Connected<change::BrokerArgs>),
     /// Show or apply a plan that evens out load across brokers
-    Balance(balance::BalanceArgs),
+    Balance(Connected<balance::BalanceArgs>),
     /// Remove a stopped, empty broker from the cluster
-    Unregister(change::UnregisterArgs),
+    Unregister(Connected<change::UnregisterArgs>),
     /// Show finalized and supported feature levels
-    Features(features::FeaturesArgs),
+    Features(Connected<features::FeaturesArgs>),
     /// Finalize a feature level to complete an upgrade
-    Finalize(features::FinalizeArgs),
+    Finalize(Connected<features::FinalizeArgs>),
     /// Show or change broker settings
-    Config(config::ConfigArgs),
+    Config(Connected<config::ConfigArgs>),
     /// Show or change the log levels of running brokers
-    LogLevel(log_level::LogLevelArgs),
+    LogLevel(Connected<log_level::LogLevelArgs>),
     /// Validate settings without applying them
-    ValidateConfig(validate_config::ValidateConfigArgs),
+    ValidateConfig(Connected<validate_config::ValidateConfigArgs>),
     /// Rebuild the metadata quorum from one stopped broker after most voters have lost their disks
     Recover(recover::RecoverArgs),
     /// Kill a broker of `klamm up` to simulate a crash
@@ -98,24 +98,23 @@ impl ClusterArgs {
     }
 }
 
-/// Runs the subcommand.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     match &args.command {
-        ClusterCommand::Status(args) => show::status(args),
-        ClusterCommand::Brokers(args) => show::brokers(args),
-        ClusterCommand::RestartCheck(args) => show::restart_check(args),
-        ClusterCommand::Lease(args) => lease::run(args),
-        ClusterCommand::Drain(args) => change::drain(args),
-        ClusterCommand::Undrain(args) => change::undrain(args),
-        ClusterCommand::Cordon(args) => change::cordon(args, true),
-        ClusterCommand::Uncordon(args) => change::cordon(args, false),
-        ClusterCommand::Balance(args) => balance::run(args),
-        ClusterCommand::Unregister(args) => change::unregister(args),
-        ClusterCommand::Features(args) => features::features(args),
-        ClusterCommand::Finalize(args) => features::finalize(args),
-        ClusterCommand::Config(args) => config::run(args),
-        ClusterCommand::LogLevel(args) => log_level::run(args),
-        ClusterCommand::ValidateConfig(args) => validate_config::run(args),
+        ClusterCommand::Status(args) => args.run(show::status),
+        ClusterCommand::Brokers(args) => args.run(show::brokers),
+        ClusterCommand::RestartCheck(args) => args.run(show::restart_check),
+        ClusterCommand::Lease(args) => args.run(lease::run),
+        ClusterCommand::Drain(args) => args.run(change::drain),
+        ClusterCommand::Undrain(args) => args.run(change::undrain),
+        ClusterCommand::Cordon(args) => args.run(change::cordon),
+        ClusterCommand::Uncordon(args) => args.run(change::uncordon),
+        ClusterCommand::Balance(args) => args.run(balance::run),
+        ClusterCommand::Unregister(args) => args.run(change::unregister),
+        ClusterCommand::Features(args) => args.run(features::features),
+        ClusterCommand::Finalize(args) => args.run(features::finalize),
+        ClusterCommand::Config(args) => args.run(config::run),
+        ClusterCommand::LogLevel(args) => args.run(log_level::run),
+        ClusterCommand::ValidateConfig(args) => args.run(validate_config::run),
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Kill(args) => control_local_broker(args, Action::Kill, "killed"),
         ClusterCommand::Stop(args) => control_local_broker(args, Action::Stop, "stopped"),
@@ -125,13 +124,11 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
 
 /// A client for private requests. A client listener closes the connection on those, which looks like a restarting broker
 /// and would be retried until the timeout. A broker that keeps answering public requests in between is not restarting.
-async fn internal_admin(
-    connect: &crate::options::ConnectionArgs,
-) -> Result<client::Admin, Failure> {
+async fn internal_admin(session: &Session) -> Result<client::Admin, Failure> {
     let options = client::ClusterOptions {
         retry_for: Duration::ZERO,
         request_timeout: PROBE_TIMEOUT,
-        ..session::options(connect)?
+        ..session.options()?
     };
     let probe = client::Admin::new(session::client(options));
     let rejection = async || {
@@ -144,7 +141,7 @@ async fn internal_admin(
     {
         return Err(error.into());
     }
-    session::admin(connect)
+    session.admin()
 }
 
 fn control_local_broker(args: &LocalArgs, action: Action, verb: &str) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use broker::{Recovery, RecoveryInfo, RecoveryKind};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::output::{self, Format, FormatParser, Table};
+use crate::output::{self, Format, Table};
 use crate::session;
 
 /// Rebuild the metadata quorum from one stopped broker, after lost disks or a restore of snapshots.
@@ -35,8 +35,7 @@ pub(super) struct RecoverArgs {
     /// Recover without confirmation, accepting the loss of recent metadata changes
     #[arg(long)]
     accept_data_loss: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     output: Format,
 }
 

@@ -6,42 +6,29 @@ use serde::Serialize;
 use wire::private::health::DegradedReason;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
-/// Show a summary of the cluster's health.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
-/// List brokers with their state and partition counts.
 #[derive(Debug, clap::Args)]
 pub(super) struct BrokersArgs {
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
-/// Check whether brokers can be restarted safely now.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 1 if a restart is not safe now.")]
 pub(super) struct RestartCheckArgs {
     /// Ids of brokers that would be restarted together
     #[arg(required = true)]
     brokers: Vec<i32>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Debug, Serialize)]
@@ -87,32 +74,30 @@ impl std::fmt::Display for Lease {
     }
 }
 
-pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
-    session::run(async {
-        let status = collect_status(&session::admin(&args.connect)?).await?;
-        if args.output == Format::Json {
-            return output::json(&status);
-        }
-        let mut table = Table::new(&["CLUSTER", &status.cluster_id]);
-        let controller = status.controller.map_or("none".to_owned(), |id| format!("broker {id}"));
-        table.row(["controller".to_owned(), controller]);
-        let up = format!("{} of {} up", status.brokers_up, status.brokers);
-        let brokers = match status.brokers_degraded {
-            0 => up,
-            degraded => format!("{up}, {degraded} degraded"),
-        };
-        table.row(["brokers".to_owned(), brokers]);
-        table.row([
-            "partitions".to_owned(),
-            format!(
-                "{}, {} without a leader, {} under-replicated, {} moving",
-                status.partitions, status.without_leader, status.under_replicated, status.moving
-            ),
-        ]);
-        let lease = status.lease.map_or("not held".to_owned(), |lease| lease.to_string());
-        table.row(["disruption lease".to_owned(), lease]);
-        table.print()
-    })
+pub(super) async fn status(args: &StatusArgs, session: &Session) -> Result<(), Failure> {
+    let status = collect_status(&session.admin()?).await?;
+    if args.output == Format::Json {
+        return output::json(&status);
+    }
+    let mut table = Table::new(&["CLUSTER", &status.cluster_id]);
+    let controller = status.controller.map_or("none".to_owned(), |id| format!("broker {id}"));
+    table.row(["controller".to_owned(), controller]);
+    let up = format!("{} of {} up", status.brokers_up, status.brokers);
+    let brokers = match status.brokers_degraded {
+        0 => up,
+        degraded => format!("{up}, {degraded} degraded"),
+    };
+    table.row(["brokers".to_owned(), brokers]);
+    table.row([
+        "partitions".to_owned(),
+        format!(
+            "{}, {} without a leader, {} under-replicated, {} moving",
+            status.partitions, status.without_leader, status.under_replicated, status.moving
+        ),
+    ]);
+    let lease = status.lease.map_or("not held".to_owned(), |lease| lease.to_string());
+    table.row(["disruption lease".to_owned(), lease]);
+    table.print()
 }
 
 async fn collect_status(admin: &Admin) -> Result<Status, Failure> {
@@ -214,30 +199,27 @@ impl BrokerRow {
     }
 }
 
-pub(super) fn brokers(args: &BrokersArgs) -> Result<(), Failure> {
-    session::run(async {
-        let brokers = super::internal_admin(&args.connect).await?.describe_brokers().await?;
-        let rows: Vec<BrokerRow> = brokers.into_iter().map(BrokerRow::from).collect();
-        if args.output == Format::Json {
-            return output::json(&rows);
-        }
-        let mut table = Table::new(&[
-            "ID", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS", "IN SYNC", "NOTES",
+pub(super) async fn brokers(args: &BrokersArgs, session: &Session) -> Result<(), Failure> {
+    let brokers = super::internal_admin(session).await?.describe_brokers().await?;
+    let rows: Vec<BrokerRow> = brokers.into_iter().map(BrokerRow::from).collect();
+    if args.output == Format::Json {
+        return output::json(&rows);
+    }
+    let mut table =
+        Table::new(&["ID", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS", "IN SYNC", "NOTES"]);
+    for row in &rows {
+        table.row([
+            row.id.to_string(),
+            row.address.clone(),
+            row.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            row.state.to_owned(),
+            row.leaders.to_string(),
+            row.replicas.to_string(),
+            format!("{} %", row.in_sync_percent),
+            row.notes(),
         ]);
-        for row in &rows {
-            table.row([
-                row.id.to_string(),
-                row.address.clone(),
-                row.rack.clone().unwrap_or_else(|| "-".to_owned()),
-                row.state.to_owned(),
-                row.leaders.to_string(),
-                row.replicas.to_string(),
-                format!("{} %", row.in_sync_percent),
-                row.notes(),
-            ]);
-        }
-        table.print()
-    })
+    }
+    table.print()
 }
 
 #[derive(Debug, Serialize)]
@@ -274,10 +256,11 @@ fn impact_row(impact: &RestartImpact) -> ImpactRow {
 /// The maximum number of partitions listed by name in text output.
 const MAX_LISTED_PARTITIONS: usize = 3;
 
-pub(super) fn restart_check(args: &RestartCheckArgs) -> Result<(), Failure> {
-    let result = session::run(async {
-        Ok(session::admin(&args.connect)?.restart_check(&args.brokers).await?)
-    })?;
+pub(super) async fn restart_check(
+    args: &RestartCheckArgs,
+    session: &Session,
+) -> Result<(), Failure> {
+    let result = session.admin()?.restart_check(&args.brokers).await?;
     let report = RestartCheckOutput {
         ok: result.is_ok,
         impacts: result.impacts.iter().map(impact_row).collect(),

@@ -7,9 +7,9 @@ use client::admin::ConfigProblem;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::{session, user_file};
+use crate::output::{self, Format, Table};
+use crate::session::Session;
+use crate::user_file;
 
 /// Validate settings against the cluster without applying them.
 #[derive(Debug, clap::Args)]
@@ -24,11 +24,8 @@ pub(super) struct ValidateConfigArgs {
     /// Properties file with settings; --config overrides it
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -53,7 +50,7 @@ impl From<ConfigProblem> for Row {
     }
 }
 
-pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &ValidateConfigArgs, session: &Session) -> Result<(), Failure> {
     let settings = settings(args)?;
     let find = match args.of {
         ConfigKind::Topic => config::rows::topic::find,
@@ -62,11 +59,10 @@ pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
     config::ignored::warnings(settings.iter().filter_map(|(key, _)| find(key).ok()))
         .iter()
         .for_each(output::warning);
-    let problems: Vec<Row> = session::run(async {
-        let is_topic = args.of == ConfigKind::Topic;
-        let problems = session::admin(&args.connect)?.validate_config(is_topic, &settings).await?;
-        Ok(problems.into_iter().map(Row::from).collect())
-    })?;
+
+    let is_topic = args.of == ConfigKind::Topic;
+    let problems = session.admin()?.validate_config(is_topic, &settings).await?;
+    let problems: Vec<Row> = problems.into_iter().map(Row::from).collect();
     match args.output {
         Format::Json => output::json(&problems)?,
         Format::Text if problems.is_empty() => output::line("the settings are valid")?,

@@ -9,7 +9,6 @@ use super::ConnectorCommand;
 use crate::failure::Failure;
 use crate::{session, status_file, user_file};
 
-/// Show and set a connector's offsets, and restart its tasks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalArgs {
     #[command(subcommand)]

@@ -7,7 +7,7 @@ use operator::connect::api::{Report, State};
 use operator::connect::rest::{Rest, RestError, RestartScope};
 
 use crate::failure::Failure;
-use crate::output::{self, Format, FormatParser, pluralize};
+use crate::output::{self, Format, pluralize};
 use crate::session;
 
 mod local;
@@ -15,15 +15,13 @@ mod offsets;
 
 pub(crate) use local::{LocalArgs, run_local};
 
-/// Show and set a connector's offsets, and restart its tasks.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ConnectorCommand {
     /// Show a connector's committed offsets
     Offsets {
         /// Name of the Connector
         name: String,
-        /// Output format
-        #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+        #[command(flatten)]
         output: Format,
     },
     /// Change the offsets of a stopped connector

@@ -10,9 +10,8 @@ use records::position::Start;
 use super::schema::DecodeArgs;
 use super::topic::select;
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{Format, FormatParser};
-use crate::session;
+use crate::output::Format;
+use crate::session::{self, Session};
 
 mod assigned;
 mod command;
@@ -27,6 +26,8 @@ pub(crate) use format::delimiter;
 use format::RecordFormat;
 use printer::Printer;
 
+const OUTPUT_HELP: &str = "Output format: text uses --format, json prints one object per line";
+
 const EXAMPLES: &str = r#"Without -e, --until, --count, --latest or --wait, the command keeps waiting for new records.
 
 Format placeholders are those of kcat: %s value, %k key, %t topic, %p partition, %o offset, %T timestamp in milliseconds, %T{iso} as a date and time, %h headers, %S value length, %K key length, and the escapes \n \t \xHH. For binary data, add {hex}, {base64} or {int} to %s or %k. Use --from beginning where kcat and rpk use -o beginning. Here, -o is the output format.
@@ -39,9 +40,9 @@ Examples:
   klamm consume orders -e --nested | jq .value     for jq, which may round numbers above 2^53
   klamm consume users --latest -f '%k %s\n'        the current value of each key"#;
 
-/// Consume records and print them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
+#[command(mut_arg("output", |arg| arg.help(OUTPUT_HELP)))]
 pub(crate) struct ConsumeArgs {
     /// Topics to read
     #[arg(required = true)]
@@ -88,8 +89,7 @@ pub(crate) struct ConsumeArgs {
     /// --decode for fields of records with a schema. A group also commits the other records
     #[arg(short = 'w', long = "where", value_name = "FILTER", value_parser = Filter::parse, conflicts_with = "queue")]
     filter: Option<Filter>,
-    /// Output format: text uses --format, json prints one object per line
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     output: Format,
     /// Like -o json, but keys and values that are JSON objects or arrays are not put in strings. A value loses its line breaks
     #[arg(long, conflicts_with_all = ["format", "exec"])]
@@ -107,8 +107,6 @@ pub(crate) struct ConsumeArgs {
     /// Prefer replicas in this rack; requires replica.selector.class on the brokers
     #[arg(long, value_name = "NAME")]
     rack: Option<String>,
-    #[command(flatten)]
-    connect: ConnectionArgs,
     #[command(flatten)]
     decoding: DecodeArgs,
     #[command(flatten)]
@@ -160,30 +158,26 @@ impl ConsumeArgs {
 }
 
 /// Prints records until a signal arrives or a limit given on the command line is reached.
-pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
-    session::run(async {
-        let cluster = session::cluster(&args.connect)?;
-        let admin = &Admin::new(cluster.clone());
-        let mut printer = Printer::new(args, admin)?;
-        if let Some(name) =
-            args.topics.iter().find(|it| !args.regex && it.contains(['*', '|', '^']))
-        {
-            return Err(Failure::usage(format!("{name:?} is not a topic name"))
-                .hint("add --regex to read a pattern such as 'orders-.*'"));
+pub(crate) async fn run(args: &ConsumeArgs, session: &Session) -> Result<(), Failure> {
+    let cluster = session.cluster()?;
+    let admin = &Admin::new(cluster.clone());
+    let mut printer = Printer::new(args, admin)?;
+    if let Some(name) = args.topics.iter().find(|it| !args.regex && it.contains(['*', '|', '^'])) {
+        return Err(Failure::usage(format!("{name:?} is not a topic name"))
+            .hint("add --regex to read a pattern such as 'orders-.*'"));
+    }
+    let topics = &select::names(admin, &args.topics, args.regex).await?;
+    let result = match &args.group {
+        Some(group) if args.worker.queue => {
+            Box::pin(worker::run(args, topics, cluster, group, &mut printer)).await
         }
-        let topics = &select::names(admin, &args.topics, args.regex).await?;
-        let result = match &args.group {
-            Some(group) if args.worker.queue => {
-                Box::pin(worker::run(args, topics, cluster, group, &mut printer)).await
-            }
-            Some(group) => Box::pin(group::run(args, topics, admin, group, &mut printer)).await,
-            None => tokio::select! {
-                biased;
-                stopped = args.stopped(admin) => stopped,
-                result = Box::pin(assigned::run(args, topics, admin, &mut printer)) => result,
-            },
-        };
-        let flushed = printer.finish();
-        result.and(flushed)
-    })
+        Some(group) => Box::pin(group::run(args, topics, admin, group, &mut printer)).await,
+        None => tokio::select! {
+            biased;
+            stopped = args.stopped(admin) => stopped,
+            result = Box::pin(assigned::run(args, topics, admin, &mut printer)) => result,
+        },
+    };
+    let flushed = printer.finish();
+    result.and(flushed)
 }

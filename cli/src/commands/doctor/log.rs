@@ -13,7 +13,6 @@ use crate::{output, session};
 
 const DIRECTORY_HINT: &str = "specify a partition directory, such as .klamm/demo/orders-0";
 
-/// Verify and print the batches and producers in a Klamm or Kafka partition directory.
 #[derive(Debug, clap::Args)]
 pub(super) struct LogArgs {
     /// Partition directory, for example .klamm/demo/orders-0

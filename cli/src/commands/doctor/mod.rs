@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::collect::CollectArgs;
 use crate::commands::report;
 use crate::failure::Failure;
-use crate::output::{self, Format, FormatParser, pluralize};
+use crate::output::{self, Format, pluralize};
 
 mod log;
 
@@ -45,8 +45,7 @@ enum DoctorCommand {
 /// The cluster to diagnose, and the output options.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExamineArgs {
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     pub(crate) output: Format,
     /// Leave out the findings with these names, as shown by `-o json`
     #[arg(long, value_name = "NAME", value_delimiter = ',')]

@@ -4,11 +4,11 @@ use client::admin::ConfigResource;
 use client::admin::protection::ObjectKind;
 
 use crate::failure::Failure;
-use crate::options::{ConnectionArgs, config_changes, warn_if_not_set};
+use crate::options::{config_changes, warn_if_not_set};
+use crate::output;
 use crate::owner::Owner;
-use crate::{output, session};
+use crate::session::Session;
 
-/// Change a group's settings.
 #[derive(Debug, clap::Args)]
 pub(super) struct AlterArgs {
     /// Group id; the group need not exist yet
@@ -22,25 +22,21 @@ pub(super) struct AlterArgs {
     /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-pub(super) fn run(args: &AlterArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &AlterArgs, session: &Session) -> Result<(), Failure> {
     let changes = config_changes(args.set.clone(), &args.unset)?;
-    session::run(async {
-        let resource = ConfigResource::Group(args.group.clone());
-        let admin = session::admin(&args.connect)?;
-        if let Err(mistake) = diagnostics::names::check_name("group", &args.group)
-            && !args.set.is_empty()
-            && admin.describe_group(&args.group).await?.is_none()
-        {
-            return Err(mistake.into());
-        }
-        warn_if_not_set(&admin, &resource, &args.unset).await;
-        admin.alter_configs(&resource, &changes, args.dry_run).await?;
-        Owner::warn_of_revert(&admin, ObjectKind::Group, &args.group).await;
-        let outcome = if args.dry_run { "would be altered" } else { "altered" };
-        output::line(format_args!("{} {outcome}", output::printable(&args.group)))
-    })
+    let resource = ConfigResource::Group(args.group.clone());
+    let admin = session.admin()?;
+    if let Err(mistake) = diagnostics::names::check_name("group", &args.group)
+        && !args.set.is_empty()
+        && admin.describe_group(&args.group).await?.is_none()
+    {
+        return Err(mistake.into());
+    }
+    warn_if_not_set(&admin, &resource, &args.unset).await;
+    admin.alter_configs(&resource, &changes, args.dry_run).await?;
+    Owner::warn_of_revert(&admin, ObjectKind::Group, &args.group).await;
+    let outcome = if args.dry_run { "would be altered" } else { "altered" };
+    output::line(format_args!("{} {outcome}", output::printable(&args.group)))
 }

@@ -11,27 +11,22 @@ use serde::Serialize;
 
 use super::jobs::{self, JobRow, Offsets};
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
+use crate::output::{self, Format, Table};
 use crate::owner::Owner;
-use crate::session;
+use crate::session::Session;
 
 pub(super) const LAG_HELP: &str = "A lag such as 0..1000 is a range, because a partition has no commit yet. In JSON, lag \
     leaves such partitions out, so test that lagMax is 0 to see whether a group has caught up.";
 pub(super) const LAG_WARNING: &str =
     "lag leaves out the partitions that have no commit; lagMax includes them";
 
-/// Show a group's members, committed offsets and lag, and why it gets no records.
 #[derive(Debug, clap::Args)]
 #[command(after_help = LAG_HELP)]
 pub(super) struct DescribeArgs {
     /// Group id
     group: String,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 /// A group's lag in one partition.
@@ -144,61 +139,53 @@ pub(super) async fn lag_rows(
     Ok(committed.into_iter().map(row).collect())
 }
 
-pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let Some(description) = admin.describe_group(&args.group).await? else {
-            explain(&admin, group::load_brokers(&admin).await?, args).await;
-            return Err(Failure::new(format!("group {} does not exist", args.group))
-                .hint("list the groups with `klamm group list`"));
-        };
-        let committed = admin.group_offsets(&args.group, description.kind).await?;
-        let facts = Box::pin(group::load(&admin, &args.group, &description, &committed)).await?;
-        let mut offsets = lag_rows(&admin, committed.clone(), &mut BTreeSet::new()).await?;
-        // The members of a share group own no partition.
-        let owners = if description.kind == GroupKind::Share {
-            BTreeMap::new()
-        } else {
-            owners(&description)
-        };
-        for row in &mut offsets {
-            let partition = TopicPartition::new(&row.topic, row.partition);
-            row.member = owners.get(&partition).cloned();
-        }
-        let mut details = describe(&args.group, description, offsets);
-        details.uncommitted.extend(facts.uncommitted(&facts.groups[&args.group]).into_iter().map(
-            |it| UncommittedRow {
-                topic: it.partition.topic,
-                partition: it.partition.partition,
-                start: it.log.as_ref().map(|log| log.start),
-                end: it.log.map(|log| log.end),
-            },
-        ));
-        let uncommitted = details.uncommitted.iter().map(|row| Some(row.end? - row.start?));
-        details.lag = details.offsets.iter().map(|row| Some(row.lag?.max(0))).sum();
-        details.lag_max = uncommitted.chain([details.lag]).sum();
-        if details.kind == GroupKind::Share.name() {
-            details.jobs = Some(jobs::rows(&admin, &committed).await?);
-            details.pending_dead_letters = Some(admin.pending_dead_letters(&args.group).await?);
-        }
-        details.owner = Owner::of(&admin, ObjectKind::Group, &args.group).await?;
-        // Settings need an ACL of their own, and Kafka 3 has none.
-        match admin.group_overrides(&args.group).await {
-            Err(client::Error::Refused { .. }) => {}
-            config => details.config = config?,
-        }
-        match args.output {
-            Format::Json => output::json(&details)?,
-            Format::Text => print(&details)?,
-        }
-        require_known(details.offsets.iter().map(|row| row.lag))?;
-        let is_caught_up =
-            !details.offsets.is_empty() && details.offsets.iter().all(|row| row.lag == Some(0));
-        if !is_caught_up || details.uncommitted.iter().any(|row| row.start != row.end) {
-            explain(&admin, facts, args).await;
-        }
-        Ok(())
-    })
+pub(super) async fn run(args: &DescribeArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let Some(description) = admin.describe_group(&args.group).await? else {
+        explain(&admin, group::load_brokers(&admin).await?, args).await;
+        return Err(Failure::new(format!("group {} does not exist", args.group))
+            .hint("list the groups with `klamm group list`"));
+    };
+    let committed = admin.group_offsets(&args.group, description.kind).await?;
+    let facts = Box::pin(group::load(&admin, &args.group, &description, &committed)).await?;
+    let mut offsets = lag_rows(&admin, committed.clone(), &mut BTreeSet::new()).await?;
+    // The members of a share group own no partition.
+    let owners =
+        if description.kind == GroupKind::Share { BTreeMap::new() } else { owners(&description) };
+    for row in &mut offsets {
+        let partition = TopicPartition::new(&row.topic, row.partition);
+        row.member = owners.get(&partition).cloned();
+    }
+    let mut details = describe(&args.group, description, offsets);
+    details.uncommitted.extend(facts.uncommitted(&facts.groups[&args.group]).into_iter().map(
+        |it| UncommittedRow {
+            topic: it.partition.topic,
+            partition: it.partition.partition,
+            start: it.log.as_ref().map(|log| log.start),
+            end: it.log.map(|log| log.end),
+        },
+    ));
+    let uncommitted = details.uncommitted.iter().map(|row| Some(row.end? - row.start?));
+    details.lag = details.offsets.iter().map(|row| Some(row.lag?.max(0))).sum();
+    details.lag_max = uncommitted.chain([details.lag]).sum();
+    if details.kind == GroupKind::Share.name() {
+        details.jobs = Some(jobs::rows(&admin, &committed).await?);
+        details.pending_dead_letters = Some(admin.pending_dead_letters(&args.group).await?);
+    }
+    details.owner = Owner::of(&admin, ObjectKind::Group, &args.group).await?;
+    // Settings need an ACL of their own, and Kafka 3 has none.
+    match admin.group_overrides(&args.group).await {
+        Err(client::Error::Refused { .. }) => {}
+        config => details.config = config?,
+    }
+    args.output.print(&details, print)?;
+    require_known(details.offsets.iter().map(|row| row.lag))?;
+    let is_caught_up =
+        !details.offsets.is_empty() && details.offsets.iter().all(|row| row.lag == Some(0));
+    if !is_caught_up || details.uncommitted.iter().any(|row| row.start != row.end) {
+        explain(&admin, facts, args).await;
+    }
+    Ok(())
 }
 
 /// Prints what keeps the group's consumers from their records.

@@ -9,22 +9,17 @@ use super::describe::{LAG_HELP, LAG_WARNING, lag_rows, lag_text, require_known};
 use crate::commands::topic::internal::Confirmation;
 use crate::commands::topic::select::Patterns;
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
-/// List groups with their state and lag.
 #[derive(Debug, clap::Args)]
 #[command(after_help = LAG_HELP)]
 pub(super) struct ListArgs {
     /// Only the groups that read this topic, and their lag in it
     #[arg(long)]
     topic: Option<String>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 /// A row of `klamm group list`.
@@ -110,26 +105,20 @@ pub(crate) fn table(rows: &[GroupRow]) -> Table {
     table
 }
 
-pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let mut rows = gather(&admin, args.topic.as_deref()).await?;
-        if let Some(topic) = &args.topic {
-            records::position::find_topic(&admin, topic).await?;
-            rows.retain(|row| row.topics.contains(topic));
-        }
-        match args.output {
-            Format::Json => output::json(&rows)?,
-            Format::Text => table(&rows).print()?,
-        }
-        if args.output == Format::Json && rows.iter().any(|row| row.uncommitted > 0) {
-            output::warning(LAG_WARNING);
-        }
-        require_known(rows.iter().map(|row| row.lag))
-    })
+pub(super) async fn run(args: &ListArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let mut rows = gather(&admin, args.topic.as_deref()).await?;
+    if let Some(topic) = &args.topic {
+        records::position::find_topic(&admin, topic).await?;
+        rows.retain(|row| row.topics.contains(topic));
+    }
+    args.output.print(&rows, |rows| table(rows).print())?;
+    if args.output == Format::Json && rows.iter().any(|row| row.uncommitted > 0) {
+        output::warning(LAG_WARNING);
+    }
+    require_known(rows.iter().map(|row| row.lag))
 }
 
-/// Delete groups and their committed offsets.
 #[derive(Debug, clap::Args)]
 pub(super) struct DeleteArgs {
     /// Group ids
@@ -146,8 +135,6 @@ pub(super) struct DeleteArgs {
     /// Delete a share group even if it has dead letters that are not written yet
     #[arg(long)]
     discard_dead_letters: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 /// Returns the number of dead letters that a group has not written yet. That is 0 if the brokers
@@ -183,42 +170,40 @@ async fn matching_groups(admin: &Admin, patterns: &[String]) -> Result<Vec<Strin
     Ok(groups)
 }
 
-pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let mut groups = args.groups.clone();
-        if args.regex {
-            groups = matching_groups(&admin, &args.groups).await?;
-            if !args.dry_run {
-                let names: Vec<_> = groups.iter().map(|it| output::printable(it)).collect();
-                args.confirmation.check_matches("groups", &names)?;
-            }
+pub(super) async fn delete(args: &DeleteArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let mut groups = args.groups.clone();
+    if args.regex {
+        groups = matching_groups(&admin, &args.groups).await?;
+        if !args.dry_run {
+            let names: Vec<_> = groups.iter().map(|it| output::printable(it)).collect();
+            args.confirmation.check_matches("groups", &names)?;
         }
-        for group in &groups {
-            let pending = match args.discard_dead_letters {
-                true => 0,
-                false => pending_dead_letters(&admin, group).await?,
+    }
+    for group in &groups {
+        let pending = match args.discard_dead_letters {
+            true => 0,
+            false => pending_dead_letters(&admin, group).await?,
+        };
+        if pending > 0 {
+            return Err(Failure::new(format!(
+                "group {} has {pending} dead letter(s) that are not written yet",
+                output::printable(group)
+            ))
+            .hint("fix its dead-letter topic first, or add --discard-dead-letters"));
+        }
+        if args.dry_run {
+            let outcome = match admin.describe_group(group).await? {
+                None => "does not exist",
+                Some(it) if it.members.is_empty() => "would be deleted",
+                Some(_) => "has members, and would not be deleted",
             };
-            if pending > 0 {
-                return Err(Failure::new(format!(
-                    "group {} has {pending} dead letter(s) that are not written yet",
-                    output::printable(group)
-                ))
-                .hint("fix its dead-letter topic first, or add --discard-dead-letters"));
-            }
-            if args.dry_run {
-                let outcome = match admin.describe_group(group).await? {
-                    None => "does not exist",
-                    Some(it) if it.members.is_empty() => "would be deleted",
-                    Some(_) => "has members, and would not be deleted",
-                };
-                output::line(format_args!("{} {outcome}", output::printable(group)))?;
-                continue;
-            }
-            admin.delete_group(group).await?;
-            super::undeclare::run(&admin, group, |_| true).await?;
-            output::line(format_args!("deleted {}", output::printable(group)))?;
+            output::line(format_args!("{} {outcome}", output::printable(group)))?;
+            continue;
         }
-        Ok(())
-    })
+        admin.delete_group(group).await?;
+        super::undeclare::run(&admin, group, |_| true).await?;
+        output::line(format_args!("deleted {}", output::printable(group)))?;
+    }
+    Ok(())
 }

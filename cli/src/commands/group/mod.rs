@@ -5,6 +5,7 @@ use client::Admin;
 use client::admin::GroupKind;
 
 use crate::failure::Failure;
+use crate::session::Connected;
 
 mod alter;
 mod create_queue;
@@ -28,32 +29,31 @@ pub(crate) struct GroupArgs {
 enum GroupCommand {
     /// List groups with their state and lag
     #[command(visible_alias = "ls")]
-    List(list::ListArgs),
+    List(Connected<list::ListArgs>),
     /// Show a group's members, committed offsets and lag, and why it gets no records
-    Describe(describe::DescribeArgs),
+    Describe(Connected<describe::DescribeArgs>),
     /// Create a queue (a share group) that holds its topics' jobs from now on
-    CreateQueue(create_queue::CreateQueueArgs),
+    CreateQueue(Connected<create_queue::CreateQueueArgs>),
     /// Change a group's settings
-    Alter(alter::AlterArgs),
+    Alter(Connected<alter::AlterArgs>),
     /// Reset a group's committed offsets
-    Reset(reset::ResetArgs),
+    Reset(Connected<reset::ResetArgs>),
     /// Delete groups and their committed offsets
     #[command(visible_alias = "rm")]
-    Delete(list::DeleteArgs),
+    Delete(Connected<list::DeleteArgs>),
     /// Delete a group's committed offsets for some topics
-    DeleteOffsets(delete_offsets::DeleteOffsetsArgs),
+    DeleteOffsets(Connected<delete_offsets::DeleteOffsetsArgs>),
 }
 
-/// Runs the subcommand.
 pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
     match &args.command {
-        GroupCommand::List(args) => list::run(args),
-        GroupCommand::Describe(args) => describe::run(args),
-        GroupCommand::CreateQueue(args) => create_queue::run(args),
-        GroupCommand::Alter(args) => alter::run(args),
-        GroupCommand::Reset(args) => reset::run(args),
-        GroupCommand::Delete(args) => list::delete(args),
-        GroupCommand::DeleteOffsets(args) => delete_offsets::run(args),
+        GroupCommand::List(args) => args.run(list::run),
+        GroupCommand::Describe(args) => args.run(describe::run),
+        GroupCommand::CreateQueue(args) => args.run(create_queue::run),
+        GroupCommand::Alter(args) => args.run(alter::run),
+        GroupCommand::Reset(args) => args.run(reset::run),
+        GroupCommand::Delete(args) => args.run(list::delete),
+        GroupCommand::DeleteOffsets(args) => args.run(delete_offsets::run),
     }
 }
 

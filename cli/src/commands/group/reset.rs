@@ -7,12 +7,10 @@ use client::{Admin, TopicPartition};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 use records::position::{self, Start, clamp_to_log};
 
-/// Reset a group's committed offsets.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "A group with active members can be reset only with --fence. Its members then \
@@ -42,11 +40,8 @@ pub(super) struct ResetArgs {
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Debug, clap::Args)]
@@ -89,66 +84,64 @@ async fn refuse_queue(admin: &Admin, group: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &ResetArgs, session: &Session) -> Result<(), Failure> {
     if args.create && args.topic.is_empty() && args.target.to_group.is_none() {
         return Err(Failure::usage("--create requires --topic or --to-group"));
     }
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let kind = admin.describe_group(&args.group).await?.map(|it| it.kind);
-        if kind.is_none() {
-            diagnostics::names::check_name("group", &args.group)?;
-        }
-        if !args.create && kind.is_none() {
-            return Err(Failure::new(format!("group {} does not exist", args.group))
-                .hint("list the groups with `klamm group list`, or use --create"));
-        }
-        if kind.is_none() {
-            refuse_queue(&admin, &args.group).await?;
-        }
-        let kind = kind.unwrap_or(GroupKind::Classic);
-        let mut new_offsets =
-            clamp_to_log(&admin, Box::pin(targets(&admin, args, kind)).await?).await?;
-        if let Some(Start::Offset(offset)) = args.target.to
-            && let Some((partition, nearest)) =
-                new_offsets.iter().find(|(_, it)| **it != offset && offset > 0)
-        {
-            output::warning(format_args!(
-                "{partition} has no offset {offset}, so the group gets the nearest, {nearest}"
-            ));
-        }
-        let previous = if args.dry_run {
-            current_offsets(&admin, &args.group, kind, &new_offsets).await?
+    let admin = session.admin()?;
+    let kind = admin.describe_group(&args.group).await?.map(|it| it.kind);
+    if kind.is_none() {
+        diagnostics::names::check_name("group", &args.group)?;
+    }
+    if !args.create && kind.is_none() {
+        return Err(Failure::new(format!("group {} does not exist", args.group))
+            .hint("list the groups with `klamm group list`, or use --create"));
+    }
+    if kind.is_none() {
+        refuse_queue(&admin, &args.group).await?;
+    }
+    let kind = kind.unwrap_or(GroupKind::Classic);
+    let mut new_offsets =
+        clamp_to_log(&admin, Box::pin(targets(&admin, args, kind)).await?).await?;
+    if let Some(Start::Offset(offset)) = args.target.to
+        && let Some((partition, nearest)) =
+            new_offsets.iter().find(|(_, it)| **it != offset && offset > 0)
+    {
+        output::warning(format_args!(
+            "{partition} has no offset {offset}, so the group gets the nearest, {nearest}"
+        ));
+    }
+    let previous = if args.dry_run {
+        current_offsets(&admin, &args.group, kind, &new_offsets).await?
+    } else {
+        let token = args.token.clone().unwrap_or_else(|| new_token(&admin));
+        let (group, fence) = (args.group.clone(), args.fence);
+        let reset = GroupReset { group, token, fence, offsets: new_offsets.clone() };
+        let result = if args.fence || args.token.is_some() {
+            admin.reset_group_offsets(&reset).await?
         } else {
-            let token = args.token.clone().unwrap_or_else(|| new_token(&admin));
-            let (group, fence) = (args.group.clone(), args.fence);
-            let reset = GroupReset { group, token, fence, offsets: new_offsets.clone() };
-            let result = if args.fence || args.token.is_some() {
-                admin.reset_group_offsets(&reset).await?
-            } else {
-                reset_on_any_listener(&admin, &reset, kind).await?
-            };
-            if result.already_done {
-                output::note("a reset with this token was applied before; no offsets were changed");
-                if let Some(shift) = args.target.shift_by {
-                    // The original shift started from the offsets that were committed at that time.
-                    let from = result
-                        .previous
-                        .iter()
-                        .filter_map(|(it, offset)| Some((it.clone(), (*offset)?)));
-                    new_offsets = position::shift(&admin, from.collect(), shift).await?;
-                }
+            reset_on_any_listener(&admin, &reset, kind).await?
+        };
+        if result.already_done {
+            output::note("a reset with this token was applied before; no offsets were changed");
+            if let Some(shift) = args.target.shift_by {
+                // The original shift started from the offsets that were committed at that time.
+                let from = result
+                    .previous
+                    .iter()
+                    .filter_map(|(it, offset)| Some((it.clone(), (*offset)?)));
+                new_offsets = position::shift(&admin, from.collect(), shift).await?;
             }
-            result.previous
-        };
-        let row = |(partition, from): (TopicPartition, Option<i64>)| ResetRow {
-            to: new_offsets.get(&partition).copied().unwrap_or(-1),
-            topic: partition.topic,
-            partition: partition.partition,
-            from,
-        };
-        show(args, &previous.into_iter().map(row).collect::<Vec<_>>())
-    })
+        }
+        result.previous
+    };
+    let row = |(partition, from): (TopicPartition, Option<i64>)| ResetRow {
+        to: new_offsets.get(&partition).copied().unwrap_or(-1),
+        topic: partition.topic,
+        partition: partition.partition,
+        from,
+    };
+    show(args, &previous.into_iter().map(row).collect::<Vec<_>>())
 }
 
 /// Returns the group's offsets in the partitions of `targets`.

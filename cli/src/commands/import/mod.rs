@@ -17,7 +17,6 @@ mod source;
 mod target;
 mod user;
 
-/// Convert another operator's resources to Klamm's.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ImportCommand {
     /// Convert Kafka, KafkaNodePool, KafkaTopic, KafkaUser, KafkaConnect, KafkaConnector and

@@ -21,9 +21,8 @@ use wire::mirror::{Problem, SourceSettings};
 use super::define::Definition;
 use super::{SourceArgs, batches, inventory, source_failure};
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table, pluralize};
-use crate::session;
+use crate::output::{self, Format, Table, pluralize};
+use crate::session::Session;
 
 /// A compacted topic that keeps tombstones for less than this leaves little time for an outage.
 const SHORT_TOMBSTONE_RETENTION_MS: i64 = 3_600_000;
@@ -37,11 +36,8 @@ pub(crate) struct CheckArgs {
     definition: Definition,
     #[command(flatten)]
     source: SourceArgs,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -106,13 +102,12 @@ struct Check {
     report: Report,
 }
 
-pub(super) async fn run(args: &CheckArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &CheckArgs, session: &Session) -> Result<(), Failure> {
     let spec = args.definition.spec();
-    let local = session::admin(&args.connect)?;
+    let local = session.admin()?;
     check_spec("check", &spec).map_err(Failure::usage)?;
     let selection = Selection::new(&spec).map_err(Failure::usage)?;
-    let source =
-        MirrorSource::new(args.source.admin(&spec.bootstrap, &args.connect)?.cluster().clone());
+    let source = MirrorSource::new(args.source.admin(&spec.bootstrap, session)?.cluster().clone());
     let topics =
         inventory::topics(&source, &selection, &BTreeSet::new()).await.map_err(source_failure)?;
     let mut report = Report {

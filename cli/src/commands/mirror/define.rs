@@ -5,7 +5,8 @@ use client::admin::mirrors::{MirrorChange, MirrorOperation, MirrorSpec};
 use super::{Target, status};
 use crate::failure::Failure;
 use crate::options::with_default_port;
-use crate::{output, session};
+use crate::output;
+use crate::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Definition {
@@ -83,9 +84,9 @@ fn rate(text: &str) -> Result<u64, String> {
     Ok(records::units::byte_rate(text)?)
 }
 
-pub(super) async fn create(args: &CreateArgs) -> Result<(), Failure> {
+pub(super) async fn create(args: &CreateArgs, session: &Session) -> Result<(), Failure> {
     let name = &args.target.name;
-    let admin = session::admin(&args.target.connect)?;
+    let admin = session.admin()?;
     let spec = MirrorSpec {
         credentials: args.credentials.clone(),
         rate_limit: args.rate_limit,

@@ -20,44 +20,42 @@ use client::remote_registry::RemoteRegistry;
 
 use crate::failure::Failure;
 use crate::options::{ConnectionArgs, with_default_port};
-use crate::{output, session};
+use crate::output;
+use crate::session::{self, Connected, Session};
 
-/// Copy topics from another cluster with their offsets, and cut or fail over.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum MirrorCommand {
     /// Report what a mirror would copy, and what would not carry over; exits with 1 on an error
-    Check(check::CheckArgs),
+    Check(Connected<check::CheckArgs>),
     /// Start copying from another cluster
-    Create(define::CreateArgs),
+    Create(Connected<define::CreateArgs>),
     /// Show the state, lag and problems of mirrors
     #[command(visible_aliases = ["list", "ls"])]
-    Status(status::StatusArgs),
+    Status(Connected<status::StatusArgs>),
     /// Read both clusters and compare everything that the mirror copies; exits with 1 if they differ
-    Verify(verify::VerifyArgs),
+    Verify(Connected<verify::VerifyArgs>),
     /// Make the topics writable, once the source is idle and nothing is missing
-    Cutover(promote::CutoverArgs),
+    Cutover(Connected<promote::CutoverArgs>),
     /// Make the topics writable now, without the source
-    Failover(promote::FailoverArgs),
+    Failover(Connected<promote::FailoverArgs>),
     /// Cut over, and make the source follow this cluster; both must be Klamm
-    Reverse(reverse::ReverseArgs),
+    Reverse(Connected<reverse::ReverseArgs>),
     /// Stop copying for now
-    Pause(Target),
+    Pause(Connected<Target>),
     /// Continue copying, and withdraw a pending cut-over
-    Resume(Target),
+    Resume(Connected<Target>),
     /// Compare the stopped partitions with the source again
-    Retry(Target),
+    Retry(Connected<Target>),
     /// Let stopped partitions continue: set diverged records aside, or copy a partition again
-    Repair(repair::RepairArgs),
+    Repair(Connected<repair::RepairArgs>),
     /// Delete a mirror and keep its topics; they stay read-only unless they were promoted
-    Delete(Target),
+    Delete(Connected<Target>),
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Target {
     /// Name of the mirror
     name: String,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 /// How this command, rather than the brokers, reaches the source.
@@ -73,15 +71,15 @@ struct SourceArgs {
 
 impl SourceArgs {
     /// The servers in a file or profile take precedence, so that its credentials go nowhere else.
-    fn admin(&self, bootstrap: &[String], connect: &ConnectionArgs) -> Result<Admin, Failure> {
+    fn admin(&self, bootstrap: &[String], session: &Session) -> Result<Admin, Failure> {
         let mut source = ConnectionArgs::plaintext(
             bootstrap.iter().flat_map(|it| with_default_port(it)).collect(),
         );
         source.bootstrap_source.is_flag = false;
-        source.timeout = connect.timeout;
+        source.timeout = session.timeout();
         source.security.command_config.clone_from(&self.source_config);
         source.security.profile.clone_from(&self.source_profile);
-        session::admin_of_other_cluster(&source)
+        Session::new(source).admin_of_other_cluster()
     }
 
     /// Opens the source's registry with the same keys that the brokers read from their file.
@@ -103,33 +101,21 @@ fn source_failure(error: impl std::fmt::Display) -> Failure {
         .hint("check its address, and give its TLS and SASL settings with --source-config")
 }
 
-/// Runs the subcommand.
 pub(crate) fn run(command: &MirrorCommand) -> Result<(), Failure> {
-    session::run(Box::pin(async {
-        match command {
-            MirrorCommand::Check(args) => check::run(args).await,
-            MirrorCommand::Create(args) => define::create(args).await,
-            MirrorCommand::Status(args) => status::run(args).await,
-            MirrorCommand::Verify(args) => verify::run(args).await,
-            MirrorCommand::Cutover(args) => promote::cutover(args).await,
-            MirrorCommand::Failover(args) => promote::failover(args).await,
-            MirrorCommand::Reverse(args) => reverse::reverse(args).await,
-            MirrorCommand::Pause(target) => {
-                change_state(target, MirrorState::Paused, "paused").await
-            }
-            MirrorCommand::Resume(target) => {
-                change_state(target, MirrorState::Mirroring, "resumed").await
-            }
-            MirrorCommand::Retry(Target { name, connect }) => {
-                session::admin(connect)?
-                    .alter_mirror(MirrorChange::new(name, MirrorOperation::Retry))
-                    .await?;
-                output::line(format_args!("mirror {name} checks its stopped partitions again"))
-            }
-            MirrorCommand::Repair(args) => repair::run(args).await,
-            MirrorCommand::Delete(target) => delete(target).await,
-        }
-    }))
+    match command {
+        MirrorCommand::Check(args) => args.run(check::run),
+        MirrorCommand::Create(args) => args.run(define::create),
+        MirrorCommand::Status(args) => args.run(status::run),
+        MirrorCommand::Verify(args) => args.run(verify::run),
+        MirrorCommand::Cutover(args) => args.run(promote::cutover),
+        MirrorCommand::Failover(args) => args.run(promote::failover),
+        MirrorCommand::Reverse(args) => args.run(reverse::reverse),
+        MirrorCommand::Pause(args) => args.run(pause),
+        MirrorCommand::Resume(args) => args.run(resume),
+        MirrorCommand::Retry(args) => args.run(retry),
+        MirrorCommand::Repair(args) => args.run(repair::run),
+        MirrorCommand::Delete(args) => args.run(delete),
+    }
 }
 
 async fn describe(
@@ -165,17 +151,23 @@ async fn set_state(admin: &Admin, name: &str, state: MirrorState) -> Result<(), 
         .await
 }
 
-async fn change_state(
-    Target { name, connect }: &Target,
-    state: MirrorState,
-    verb: &str,
-) -> Result<(), Failure> {
-    set_state(&session::admin(connect)?, name, state).await?;
-    output::line(format_args!("{verb} mirror {name}"))
+async fn pause(Target { name }: &Target, session: &Session) -> Result<(), Failure> {
+    set_state(&session.admin()?, name, MirrorState::Paused).await?;
+    output::line(format_args!("paused mirror {name}"))
 }
 
-async fn delete(Target { name, connect }: &Target) -> Result<(), Failure> {
-    let admin = session::admin(connect)?;
+async fn resume(Target { name }: &Target, session: &Session) -> Result<(), Failure> {
+    set_state(&session.admin()?, name, MirrorState::Mirroring).await?;
+    output::line(format_args!("resumed mirror {name}"))
+}
+
+async fn retry(Target { name }: &Target, session: &Session) -> Result<(), Failure> {
+    session.admin()?.alter_mirror(MirrorChange::new(name, MirrorOperation::Retry)).await?;
+    output::line(format_args!("mirror {name} checks its stopped partitions again"))
+}
+
+async fn delete(Target { name }: &Target, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
     let mirror = describe(&admin, name, false).await?;
     admin.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await?;
     if let Some(owner) =

@@ -14,8 +14,8 @@ use super::status::{self, PROBLEM_GRACE, Progress, find_problem};
 use super::{Target, definition_of, describe, set_state, spec_of, state_of};
 use crate::failure::Failure;
 use crate::options::duration;
-use crate::output::{self, Format, FormatParser, pluralize};
-use crate::session;
+use crate::output::{self, Format, pluralize};
+use crate::session::{self, Session};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For how long, and how often, a failed command tries to reach the cluster to withdraw its cut-over.
@@ -53,8 +53,7 @@ pub(crate) struct CutoverArgs {
     groups: Vec<String>,
     #[command(flatten)]
     conditions: Conditions,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     output: Format,
     #[command(flatten)]
     target: Target,
@@ -69,15 +68,14 @@ pub(crate) struct FailoverArgs {
     /// Make the change
     #[arg(long)]
     yes: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     output: Format,
     #[command(flatten)]
     target: Target,
 }
 
-pub(super) async fn cutover(args: &CutoverArgs) -> Result<(), Failure> {
-    let admin = session::admin(&args.target.connect)?;
+pub(super) async fn cutover(args: &CutoverArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
     let name = &args.target.name;
     if args.topics.is_empty() && args.groups.is_empty() {
         return report(&cut_over(&admin, name, None, &args.conditions).await?, args.output);
@@ -341,9 +339,9 @@ fn preview_loss(mirror: &DescribedMirror) -> String {
     }
 }
 
-pub(super) async fn failover(args: &FailoverArgs) -> Result<(), Failure> {
+pub(super) async fn failover(args: &FailoverArgs, session: &Session) -> Result<(), Failure> {
     let name = &args.target.name;
-    let admin = session::admin(&args.target.connect)?;
+    let admin = session.admin()?;
     let mirror = describe(&admin, name, false).await?;
     if !state_of(&mirror)?.is_promoted() {
         let loss = preview_loss(&mirror);

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::Target;
 use crate::failure::Failure;
-use crate::output::{self, Format, FormatParser, pluralize, printable};
-use crate::session;
+use crate::output::{self, Format, pluralize, printable};
+use crate::session::Session;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -22,15 +22,14 @@ pub(crate) struct RepairArgs {
     /// Make the change
     #[arg(long)]
     yes: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     output: Format,
     #[command(flatten)]
     target: Target,
 }
 
-pub(super) async fn run(args: &RepairArgs) -> Result<(), Failure> {
-    let admin = session::admin(&args.target.connect)?;
+pub(super) async fn run(args: &RepairArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
     let report = admin
         .repair_mirror(&args.target.name, args.topic.as_deref(), args.partition, !args.yes)
         .await?;

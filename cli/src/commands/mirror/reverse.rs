@@ -13,7 +13,7 @@ use super::{SourceArgs, Target, definition_of, describe, set_state, source_failu
 use crate::failure::Failure;
 use crate::options::with_default_port;
 use crate::output::{self, Format};
-use crate::session;
+use crate::session::{self, Session};
 
 /// The length up to which names are joined into one pattern.
 const PATTERN_BYTES: usize = 600;
@@ -42,9 +42,9 @@ pub(crate) struct ReverseArgs {
     target: Target,
 }
 
-pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
+pub(super) async fn reverse(args: &ReverseArgs, session: &Session) -> Result<(), Failure> {
     let name = &args.target.name;
-    let admin = session::admin(&args.target.connect)?;
+    let admin = session.admin()?;
     let mirror = describe(&admin, name, true).await?;
     if let Some(owner) = mirror.owner.as_deref() {
         return Err(Failure::new(format!("{owner} manages mirror {name}")).hint(
@@ -52,7 +52,7 @@ pub(super) async fn reverse(args: &ReverseArgs) -> Result<(), Failure> {
         ));
     }
     let spec = definition_of(&mirror)?;
-    let source = args.source.admin(&spec.bootstrap, &args.target.connect)?;
+    let source = args.source.admin(&spec.bootstrap, session)?;
     let reversed = reversed(args, &admin, with_all_topics(spec, &mirror)?).await?;
     let cluster_id = source.describe_cluster().await.map_err(source_failure)?.cluster_id;
     if mirror.source_cluster_id.as_deref() != Some(&cluster_id) {

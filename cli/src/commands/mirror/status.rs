@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 
 use super::{describe, state_of};
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table, pluralize, printable};
-use crate::session;
+use crate::output::{self, Format, Table, pluralize, printable};
+use crate::session::Session;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a wait tolerates a problem.
@@ -33,15 +32,12 @@ pub(crate) struct StatusArgs {
     /// First show the progress until the mirror has caught up
     #[arg(long, requires = "name")]
     wait: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
-pub(super) async fn run(args: &StatusArgs) -> Result<(), Failure> {
-    let admin = session::admin(&args.connect)?;
+pub(super) async fn run(args: &StatusArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
     let Some(name) = &args.name else {
         let mirrors = admin.describe_mirrors(None, false).await?;
         return match args.output {

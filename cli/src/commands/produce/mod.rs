@@ -13,9 +13,8 @@ use wire::record::Codec;
 
 use super::schema::EncodeArgs;
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser};
-use crate::session;
+use crate::output::{self, Format};
+use crate::session::{self, Session};
 use crate::user_file;
 
 mod layout;
@@ -24,6 +23,8 @@ mod source;
 
 use layout::LayoutArgs;
 use send::Sender;
+
+const OUTPUT_HELP: &str = "Delivery reports: text prints none, json prints one object per record";
 
 const EXAMPLES: &str = "Without --file, records are read from standard input.
 
@@ -34,9 +35,9 @@ Examples:
   klamm consume A -e -o json | klamm produce B --json --keep-partitions
                                                           copy a topic";
 
-/// Produce records from lines, JSON or CSV.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
+#[command(mut_arg("output", |arg| arg.help(OUTPUT_HELP)))]
 pub(crate) struct ProduceArgs {
     /// Topic name
     topic: String,
@@ -83,11 +84,8 @@ pub(crate) struct ProduceArgs {
     /// The time after which brokers abort the transaction
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = crate::options::duration, requires = "transactional_id")]
     transaction_timeout: Duration,
-    /// Delivery reports: text prints none, json prints one object per record
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
     #[command(flatten)]
     layout: LayoutArgs,
     #[command(flatten)]
@@ -162,13 +160,13 @@ impl ProduceArgs {
         }
     }
 
-    async fn producer(&self, cluster: Cluster) -> Result<Producer, Failure> {
+    async fn producer(&self, cluster: Cluster, session: &Session) -> Result<Producer, Failure> {
         let defaults = ProducerOptions::default();
         let options = ProducerOptions {
             acks: self.acks.into(),
             codec: self.compression.into(),
             idempotent: !self.no_idempotence && self.acks == AcksArg::All,
-            delivery_timeout: self.connect.timeout.unwrap_or(defaults.delivery_timeout),
+            delivery_timeout: session.timeout().unwrap_or(defaults.delivery_timeout),
             ..defaults
         };
         let Some(id) = &self.transactional_id else { return Ok(Producer::new(cluster, options)) };
@@ -178,7 +176,7 @@ impl ProduceArgs {
 }
 
 /// Sends records until the input ends.
-pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &ProduceArgs, session: &Session) -> Result<(), Failure> {
     let layout = args.layout.layout()?;
     if args.tombstone && args.key.is_some() && !args.layout.file.is_empty() {
         return Err(Failure::usage("--tombstone takes its keys from either --key or --file"));
@@ -189,59 +187,56 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     }
     let is_from_file =
         !args.layout.file.is_empty() || user_file::length(Path::new("/dev/stdin")).is_some();
-    session::run(async {
-        let cluster = session::cluster(&args.connect)?;
-        // Dropping the world joins its threads, and one may be blocked on standard input when the command ends early.
-        let world = std::mem::ManuallyDrop::new(cluster.world().clone());
-        let admin = Admin::new(cluster.clone());
-        // Connect first, so that an error appears before the user types the first line.
-        let mut writer = Box::pin(Writer::open(&admin, &args.topic, args.writer_options())).await?;
-        writer.set_encoder(Box::pin(args.encoding.encoder(&admin, &args.topic)).await?);
-        let producer = args.producer(cluster).await?;
-        let load =
-            Load::new(writer, (!args.dry_run).then_some(&producer), args.output == Format::Json);
-        let mut sender = Sender::new(args, layout, load);
-        let is_transactional = args.transactional_id.is_some();
-        let mut ended = tokio::select! {
-            biased;
-            // A signal is the usual way to end what is typed or piped.
-            stopped = session::shutdown_signal() => match is_transactional || is_from_file {
-                true => stopped.and(Err(Failure::new("stopped before the input ended"))),
-                false => stopped,
-            },
-            sent = Box::pin(sender.send_all(&world)) => sent,
-        };
-        tokio::select! {
-            biased;
-            settled = sender.settle() => ended = ended.and(settled),
-            // A signal during the flush abandons the undelivered records.
-            signal = session::shutdown_signal() => {
-                signal?;
-                return sender.finish(Err(Failure::new("stopped before all records were delivered"))).map(drop);
-            }
+    let cluster = session.cluster()?;
+    // Dropping the world joins its threads, and one may be blocked on standard input when the command ends early.
+    let world = std::mem::ManuallyDrop::new(cluster.world().clone());
+    let admin = Admin::new(cluster.clone());
+    // Connect first, so that an error appears before the user types the first line.
+    let mut writer = Box::pin(Writer::open(&admin, &args.topic, args.writer_options())).await?;
+    writer.set_encoder(Box::pin(args.encoding.encoder(&admin, &args.topic)).await?);
+    let producer = args.producer(cluster, session).await?;
+    let load = Load::new(writer, (!args.dry_run).then_some(&producer), args.output == Format::Json);
+    let mut sender = Sender::new(args, layout, load);
+    let is_transactional = args.transactional_id.is_some();
+    let mut ended = tokio::select! {
+        biased;
+        // A signal is the usual way to end what is typed or piped.
+        stopped = session::shutdown_signal() => match is_transactional || is_from_file {
+            true => stopped.and(Err(Failure::new("stopped before the input ended"))),
+            false => stopped,
+        },
+        sent = Box::pin(sender.send_all(&world)) => sent,
+    };
+    tokio::select! {
+        biased;
+        settled = sender.settle() => ended = ended.and(settled),
+        // A signal during the flush abandons the undelivered records.
+        signal = session::shutdown_signal() => {
+            signal?;
+            return sender.finish(Err(Failure::new("stopped before all records were delivered"))).map(drop);
         }
-        if is_transactional {
-            let commit = ended.is_ok() && !sender.has_failed();
-            let result = Box::pin(producer.end_transaction(commit)).await;
-            if commit {
-                result?;
-            } else {
-                output::note("the transaction was not committed");
-            }
+    }
+    if is_transactional {
+        let commit = ended.is_ok() && !sender.has_failed();
+        let result = Box::pin(producer.end_transaction(commit)).await;
+        if commit {
+            result?;
+        } else {
+            output::note("the transaction was not committed");
         }
-        match sender.finish(ended)? {
-            count if args.dry_run => output::note(format_args!("{count} records would be sent")),
-            0 if args.key.is_some() && args.skip == 0 => {
-                output::warning(
-                    "the input is empty, so nothing was sent; hint: --tombstone deletes the key",
-                );
-            }
-            0 if !args.layout.file.is_empty() && args.skip == 0 => {
-                output::warning("the input has no records");
-            }
-            count if io::stderr().is_terminal() => output::note(format_args!("{count} records")),
-            _ => {}
+    }
+    match sender.finish(ended)? {
+        count if args.dry_run => output::note(format_args!("{count} records would be sent")),
+        0 if args.key.is_some() && args.skip == 0 => {
+            output::warning(
+                "the input is empty, so nothing was sent; hint: --tombstone deletes the key",
+            );
         }
-        Ok(())
-    })
+        0 if !args.layout.file.is_empty() && args.skip == 0 => {
+            output::warning("the input has no records");
+        }
+        count if io::stderr().is_terminal() => output::note(format_args!("{count} records")),
+        _ => {}
+    }
+    Ok(())
 }

@@ -20,7 +20,6 @@ pub(crate) use bundle::{Bundle, read_facts};
 use diagnostics::facts::Facts;
 use redaction::{Redaction, numbered_aliases};
 
-/// Create a support bundle.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The bundle contains metadata (topics, partitions, leaders, groups, voters), \

@@ -9,9 +9,10 @@ use client::admin::schemas::escape;
 use serde_json::{Value, json};
 
 use super::file::{language, with_line_feeds};
-use super::{Common, text, versions_path};
+use super::{print, text, versions_path};
 use crate::failure::Failure;
 use crate::output::{self, Format};
+use crate::session::Session;
 use crate::user_file;
 
 const LEVELS: [&str; 7] = [
@@ -41,7 +42,7 @@ pub(crate) struct Candidate {
     #[arg(long)]
     normalize: bool,
     #[command(flatten)]
-    common: Common,
+    output: Format,
 }
 
 #[derive(Debug, clap::Args)]
@@ -74,7 +75,7 @@ pub(crate) struct DeleteArgs {
     #[arg(long)]
     permanent: bool,
     #[command(flatten)]
-    common: Common,
+    output: Format,
 }
 
 #[derive(Debug, clap::Args)]
@@ -89,7 +90,7 @@ pub(crate) struct DeclareArgs {
     #[arg(long, conflicts_with = "number")]
     clear: bool,
     #[command(flatten)]
-    common: Common,
+    output: Format,
 }
 
 fn reference(text: &str) -> Result<Value, String> {
@@ -144,8 +145,9 @@ impl Candidate {
 
 pub(super) async fn register(
     RegisterArgs { compatibility, candidate }: &RegisterArgs,
+    session: &Session,
 ) -> Result<(), Failure> {
-    let (body, admin, subject) = (candidate.body()?, candidate.common.admin()?, &candidate.subject);
+    let (body, admin, subject) = (candidate.body()?, session.admin()?, &candidate.subject);
     if let Err(mistake) = diagnostics::names::check_name("subject", subject)
         && admin.current_schema(subject).await.is_err()
     {
@@ -164,7 +166,8 @@ pub(super) async fn register(
             declared["version"]
         ));
     }
-    candidate.common.print(
+    print(
+        candidate.output,
         &response,
         &format!("{subject}: version {}, id {}", response["version"], response["id"]),
     )
@@ -197,10 +200,13 @@ async fn register_at_level(
     Ok(registered?)
 }
 
-pub(super) async fn check(CheckArgs { must_exist, candidate }: &CheckArgs) -> Result<(), Failure> {
+pub(super) async fn check(
+    CheckArgs { must_exist, candidate }: &CheckArgs,
+    session: &Session,
+) -> Result<(), Failure> {
     let (body, target) =
         (candidate.body()?, format!("/compatibility{}&verbose=true", candidate.target()));
-    let admin = candidate.common.admin()?;
+    let admin = session.admin()?;
     let response = admin.registry("POST", &target, &body).await?;
     if !has_versions(&admin, &candidate.subject).await {
         let subject = &candidate.subject;
@@ -220,9 +226,9 @@ pub(super) async fn check(CheckArgs { must_exist, candidate }: &CheckArgs) -> Re
     }
     let result = json!({"compatible": response["is_compatible"], "messages": response["messages"]});
     if result["compatible"] == true {
-        return candidate.common.print(&result, "compatible");
+        return print(candidate.output, &result, "compatible");
     }
-    if candidate.common.output == Format::Json {
+    if candidate.output == Format::Json {
         output::json(&result)?;
     }
     Err(Failure::new(text(&response["messages"][0])))
@@ -238,23 +244,25 @@ fn declared_path(subject: &str) -> String {
 }
 
 pub(super) async fn declare(
-    DeclareArgs { subject, version, clear, common }: &DeclareArgs,
+    DeclareArgs { subject, version, clear, output }: &DeclareArgs,
+    session: &Session,
 ) -> Result<(), Failure> {
     let method = if *clear { "DELETE" } else { "PUT" };
     let body = json!({"version": version});
-    let response = common.admin()?.registry(method, &declared_path(subject), &body).await?;
+    let response = session.admin()?.registry(method, &declared_path(subject), &body).await?;
     let declared = version.map_or("no version".to_owned(), |it| format!("version {it}"));
-    common.print(&response, &format!("{subject}: {declared} is declared"))
+    print(*output, &response, &format!("{subject}: {declared} is declared"))
 }
 
 pub(super) async fn delete(
-    DeleteArgs { subject, version, permanent, common }: &DeleteArgs,
+    DeleteArgs { subject, version, permanent, output }: &DeleteArgs,
+    session: &Session,
 ) -> Result<(), Failure> {
     let part = version.map_or(String::new(), |version| format!("/versions/{version}"));
     let target = format!("/subjects/{}{part}?permanent={permanent}", escape(subject));
-    let deleted = common.admin()?.registry("DELETE", &target, &Value::Null).await?;
+    let deleted = session.admin()?.registry("DELETE", &target, &Value::Null).await?;
     let versions = deleted.as_array().cloned().unwrap_or_else(|| vec![deleted]);
     let action = if *permanent { "permanently deleted" } else { "soft-deleted" };
     let line = format!("{subject}: {action} {}", output::pluralize(versions.len(), "version"));
-    common.print(&json!({"subject": subject, "versions": versions}), &line)
+    print(*output, &json!({"subject": subject, "versions": versions}), &line)
 }

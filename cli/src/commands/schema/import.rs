@@ -4,10 +4,10 @@ use schemas::registry::import::{Written, end_of_import, read, remove_unsupported
 use serde_json::{Value, json};
 
 use super::source::SourceArgs;
-use super::{Common, get};
+use super::{get, print};
 use crate::failure::Failure;
-use crate::output::{self, pluralize};
-use crate::session;
+use crate::output::{self, Format, pluralize};
+use crate::session::{self, Session};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportArgs {
@@ -17,11 +17,11 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     skip_unsupported: bool,
     #[command(flatten)]
-    common: Common,
+    output: Format,
 }
 
-pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
-    let (source, admin) = (args.source.open(session::world())?, args.common.admin()?);
+pub(super) async fn run(args: &ImportArgs, session: &Session) -> Result<(), Failure> {
+    let (source, admin) = (args.source.open(session::world())?, session.admin()?);
     let mut previous = get(&admin, "/mode").await?;
     if previous["mode"] == "IMPORT" {
         // An earlier import was killed.
@@ -69,5 +69,5 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     if !skipped.is_empty() {
         line += &format!(", skipped {}", skipped.len());
     }
-    args.common.print(&json!({"versions": count, "skipped": skipped}), &line)
+    print(args.output, &json!({"versions": count, "skipped": skipped}), &line)
 }

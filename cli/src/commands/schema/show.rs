@@ -5,10 +5,11 @@ use std::io::IsTerminal;
 use client::admin::protection::ObjectKind;
 use serde_json::{Value, json};
 
-use super::{Common, get, items, text, versions_path};
+use super::{get, items, text, versions_path};
 use crate::failure::Failure;
 use crate::output::{self, Format, Table};
 use crate::owner::Owner;
+use crate::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
@@ -18,7 +19,7 @@ pub(crate) struct ListArgs {
     #[arg(long)]
     deleted: bool,
     #[command(flatten)]
-    common: Common,
+    output: Format,
 }
 
 #[derive(Debug, clap::Args)]
@@ -33,11 +34,11 @@ pub(crate) struct GetArgs {
     #[arg(long, conflicts_with = "subject")]
     id: Option<u32>,
     #[command(flatten)]
-    common: Common,
+    output: Format,
 }
 
-pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
-    let (admin, query) = (args.common.admin()?, format!("?deleted={}", args.deleted));
+pub(super) async fn list(args: &ListArgs, session: &Session) -> Result<(), Failure> {
+    let (admin, query) = (session.admin()?, format!("?deleted={}", args.deleted));
     let listing = args.subject.as_deref().map_or("/subjects".to_owned(), versions_path);
     let (mut rows, mut table) = (Vec::new(), Table::new(&["SUBJECT", "VERSION", "ID", "TYPE", ""]));
     let owners = Owner::all(&admin, ObjectKind::Subject).await?;
@@ -65,10 +66,10 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
             "deleted": deleted, "owner": owner,
         }));
     }
-    if args.common.output == Format::Json { output::json(&rows) } else { table.print() }
+    args.output.print(&rows, |_| table.print())
 }
 
-pub(super) async fn print_schema(args: &GetArgs) -> Result<(), Failure> {
+pub(super) async fn print_schema(args: &GetArgs, session: &Session) -> Result<(), Failure> {
     let target = match (&args.subject, args.version) {
         (Some(subject), Some(version)) => {
             format!("{}/{version}?deleted=true", versions_path(subject))
@@ -76,9 +77,9 @@ pub(super) async fn print_schema(args: &GetArgs) -> Result<(), Failure> {
         (Some(subject), None) => format!("{}/latest", versions_path(subject)),
         (None, _) => format!("/schemas/ids/{}", args.id.unwrap_or_default()),
     };
-    let response = get(&args.common.admin()?, &target).await?;
+    let response = get(&session.admin()?, &target).await?;
     let schema = text(&response["schema"]).trim_end();
-    if args.common.output == Format::Json {
+    if args.output == Format::Json {
         output::json(&response)
     } else if std::io::stdout().is_terminal() {
         output::line(output::printable_lines(schema))

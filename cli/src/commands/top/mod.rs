@@ -13,10 +13,10 @@ use diagnostics::facts::{self, Facts, rows, status};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::options::{self, ConnectionArgs};
-use crate::output::{self, Format, FormatParser};
+use crate::options;
+use crate::output::{self, Format};
 use crate::screen::Screen;
-use crate::session;
+use crate::session::{self, Session};
 use keyboard::Keyboard;
 use view_state::{View, ViewState};
 
@@ -33,7 +33,6 @@ const IDLE_FACTOR: u32 = 4;
 /// appear stalled in between.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
 
-/// Show live activity of brokers, topics and groups.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "IN/S is records produced per second and OUT/S is records committed by groups \
@@ -53,31 +52,26 @@ pub(crate) struct TopArgs {
     /// Refresh interval
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = options::duration)]
     every: Duration,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 /// Shows the live view, or prints it once.
-pub(crate) fn run(args: &TopArgs) -> Result<(), Failure> {
-    session::run(async {
-        let sampler = Sampler::new(session::observer(&args.connect)?);
-        if args.once || args.output == Format::Json || !Screen::is_terminal() {
-            sampler.sample().await?;
-            sampler.clock().sleep(args.every).await;
-            sampler.sample().await?;
-            return print_once(&sampler.latest(), args.output);
-        }
+pub(crate) async fn run(args: &TopArgs, session: &Session) -> Result<(), Failure> {
+    let sampler = Sampler::new(session.observer()?);
+    if args.once || args.output == Format::Json || !Screen::is_terminal() {
         sampler.sample().await?;
-        tokio::select! {
-            biased;
-            stopped = session::shutdown_signal() => stopped,
-            result = run_interactive(&sampler, args.view) => result,
-            () = sampler.run(args.every) => Ok(()),
-        }
-    })
+        sampler.clock().sleep(args.every).await;
+        sampler.sample().await?;
+        return print_once(&sampler.latest(), args.output);
+    }
+    sampler.sample().await?;
+    tokio::select! {
+        biased;
+        stopped = session::shutdown_signal() => stopped,
+        result = run_interactive(&sampler, args.view) => result,
+        () = sampler.run(args.every) => Ok(()),
+    }
 }
 
 /// Samples the cluster repeatedly.

@@ -10,12 +10,11 @@ use super::internal::Confirmation;
 use super::select::{self, Patterns};
 use super::validated_config;
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
+use crate::output;
 use crate::owner::Owner;
-use crate::{output, session};
+use crate::session::Session;
 use records::position;
 
-/// Create topics.
 #[derive(Debug, clap::Args)]
 pub(super) struct CreateArgs {
     /// Topic names
@@ -39,8 +38,6 @@ pub(super) struct CreateArgs {
     /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 /// Takes what `new` leaves open from the topic `model`.
@@ -59,41 +56,38 @@ async fn fill_in(admin: &client::Admin, model: &str, new: &mut NewTopic) -> Resu
     Ok(())
 }
 
-pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
+pub(super) async fn create(args: &CreateArgs, session: &Session) -> Result<(), Failure> {
     let configs = validated_config(&args.config)?;
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let mut new = NewTopic {
-            name: String::new(),
-            partitions: args.partitions,
-            replicas: args.replicas,
-            configs,
-        };
-        if let Some(model) = &args.like {
-            fill_in(&admin, model, &mut new).await?;
-        }
-        for name in &args.topics {
-            new.name.clone_from(name);
-            match admin.create_topic(&new, args.dry_run).await {
-                Ok(_) if args.dry_run => output::line(format_args!("{name} would be created"))?,
-                Ok(created) => output::line(format_args!(
-                    "created {name}: {} partitions, {} replicas",
-                    created.partitions, created.replicas
-                ))?,
-                Err(error)
-                    if args.if_not_exists
-                        && error.code() == Some(wire::ErrorCode::TopicAlreadyExists) =>
-                {
-                    output::line(format_args!("{name} already exists"))?;
-                }
-                Err(error) => return Err(error.into()),
+    let admin = session.admin()?;
+    let mut new = NewTopic {
+        name: String::new(),
+        partitions: args.partitions,
+        replicas: args.replicas,
+        configs,
+    };
+    if let Some(model) = &args.like {
+        fill_in(&admin, model, &mut new).await?;
+    }
+    for name in &args.topics {
+        new.name.clone_from(name);
+        match admin.create_topic(&new, args.dry_run).await {
+            Ok(_) if args.dry_run => output::line(format_args!("{name} would be created"))?,
+            Ok(created) => output::line(format_args!(
+                "created {name}: {} partitions, {} replicas",
+                created.partitions, created.replicas
+            ))?,
+            Err(error)
+                if args.if_not_exists
+                    && error.code() == Some(wire::ErrorCode::TopicAlreadyExists) =>
+            {
+                output::line(format_args!("{name} already exists"))?;
             }
+            Err(error) => return Err(error.into()),
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
-/// Change a topic's settings.
 #[derive(Debug, clap::Args)]
 pub(super) struct AlterArgs {
     /// Topic name
@@ -109,27 +103,22 @@ pub(super) struct AlterArgs {
     /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
+pub(super) async fn alter(args: &AlterArgs, session: &Session) -> Result<(), Failure> {
     let changes = crate::options::config_changes(validated_config(&args.set)?, &args.unset)?;
     if !args.dry_run && changes.contains_key("cleanup.policy") {
         args.confirmation.check(&args.topic, "changing its cleanup policy")?;
     }
-    session::run(async {
-        let resource = ConfigResource::Topic(args.topic.clone());
-        let admin = session::admin(&args.connect)?;
-        crate::options::warn_if_not_set(&admin, &resource, &args.unset).await;
-        admin.alter_configs(&resource, &changes, args.dry_run).await?;
-        Owner::warn_of_revert(&admin, ObjectKind::Topic, &args.topic).await;
-        let outcome = if args.dry_run { "would be altered" } else { "altered" };
-        output::line(format_args!("{} {outcome}", args.topic))
-    })
+    let resource = ConfigResource::Topic(args.topic.clone());
+    let admin = session.admin()?;
+    crate::options::warn_if_not_set(&admin, &resource, &args.unset).await;
+    admin.alter_configs(&resource, &changes, args.dry_run).await?;
+    Owner::warn_of_revert(&admin, ObjectKind::Topic, &args.topic).await;
+    let outcome = if args.dry_run { "would be altered" } else { "altered" };
+    output::line(format_args!("{} {outcome}", args.topic))
 }
 
-/// Add partitions to a topic.
 #[derive(Debug, clap::Args)]
 pub(super) struct AddPartitionsArgs {
     /// Topic name
@@ -140,17 +129,16 @@ pub(super) struct AddPartitionsArgs {
     /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-pub(super) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        admin.create_partitions(&args.topic, args.to, args.dry_run).await?;
-        let outcome = if args.dry_run { "would have" } else { "has" };
-        output::line(format_args!("{} {outcome} {} partitions", args.topic, args.to))
-    })
+pub(super) async fn add_partitions(
+    args: &AddPartitionsArgs,
+    session: &Session,
+) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    admin.create_partitions(&args.topic, args.to, args.dry_run).await?;
+    let outcome = if args.dry_run { "would have" } else { "has" };
+    output::line(format_args!("{} {outcome} {} partitions", args.topic, args.to))
 }
 
 /// Delete a topic's oldest records.
@@ -169,71 +157,65 @@ pub(super) struct TrimArgs {
     dry_run: bool,
     #[command(flatten)]
     confirmation: Confirmation,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
+pub(super) async fn trim(args: &TrimArgs, session: &Session) -> Result<(), Failure> {
     if !args.dry_run {
         args.confirmation.check(&args.topic, "trimming it")?;
     }
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let partitions = position::partitions(&admin, &args.topic, &args.partition).await?;
-        let before = position::resolve_target(&admin, args.before, &partitions).await?;
-        let ends =
-            admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
-        for (partition, offset) in &before {
-            let end = ends.get(partition).map_or(0, |end| end.offset);
-            if *offset > end {
-                return Err(Failure::new(format!(
-                    "offset {offset} is past the end of {partition}, which is {end}"
-                ))
-                .hint("`klamm topic describe` shows the valid offset range"));
-            }
+    let admin = session.admin()?;
+    let partitions = position::partitions(&admin, &args.topic, &args.partition).await?;
+    let before = position::resolve_target(&admin, args.before, &partitions).await?;
+    let ends = admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted).await?;
+    for (partition, offset) in &before {
+        let end = ends.get(partition).map_or(0, |end| end.offset);
+        if *offset > end {
+            return Err(Failure::new(format!(
+                "offset {offset} is past the end of {partition}, which is {end}"
+            ))
+            .hint("`klamm topic describe` shows the valid offset range"));
         }
-        if args.dry_run {
+    }
+    if args.dry_run {
+        check_permitted(&admin, &args.topic, Change::Trim).await?;
+        let starts =
+            admin.list_offsets(OffsetSpec::Earliest, &partitions, Isolation::Uncommitted).await?;
+        for (partition, offset) in before {
+            let start = starts.get(&partition).map_or(0, |it| it.offset);
+            output::line(format_args!(
+                "{partition} would start at offset {}, not {start}",
+                offset.max(start)
+            ))?;
+        }
+        return Ok(());
+    }
+    let starts: BTreeMap<TopicPartition, i64> = match admin.delete_records(&before).await {
+        Err(error)
+            if matches!(
+                error.code(),
+                Some(wire::ErrorCode::InvalidTopic | wire::ErrorCode::PolicyViolation)
+            ) =>
+        {
             check_permitted(&admin, &args.topic, Change::Trim).await?;
-            let starts = admin
-                .list_offsets(OffsetSpec::Earliest, &partitions, Isolation::Uncommitted)
-                .await?;
-            for (partition, offset) in before {
-                let start = starts.get(&partition).map_or(0, |it| it.offset);
-                output::line(format_args!(
-                    "{partition} would start at offset {}, not {start}",
-                    offset.max(start)
-                ))?;
-            }
-            return Ok(());
-        }
-        let starts: BTreeMap<TopicPartition, i64> = match admin.delete_records(&before).await {
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(wire::ErrorCode::InvalidTopic | wire::ErrorCode::PolicyViolation)
-                ) =>
-            {
-                check_permitted(&admin, &args.topic, Change::Trim).await?;
-                let settings = admin.encoding_settings(&args.topic).await.unwrap_or_default();
-                let policy = settings.get("cleanup.policy").and_then(|it| it.value.as_deref());
-                if policy == Some("compact") && !engine::metadata::is_internal(&args.topic) {
-                    return Err(Failure::new(format!("cannot trim {}: its cleanup.policy is compact", args.topic)).hint(format!(
+            let settings = admin.encoding_settings(&args.topic).await.unwrap_or_default();
+            let policy = settings.get("cleanup.policy").and_then(|it| it.value.as_deref());
+            if policy == Some("compact") && !engine::metadata::is_internal(&args.topic) {
+                return Err(Failure::new(format!("cannot trim {}: its cleanup.policy is compact", args.topic)).hint(format!(
                         "run `klamm topic alter {0} -c cleanup.policy=compact,delete -c retention.ms=-1`, trim it, and run `klamm topic alter {0} -c cleanup.policy=compact`",
                         args.topic
                     )));
-                }
-                return Err(Failure::new(format!("cannot trim {}: POLICY_VIOLATION", args.topic)).hint(
+            }
+            return Err(Failure::new(format!("cannot trim {}: POLICY_VIOLATION", args.topic)).hint(
                     "a mirrored or internal topic can only be trimmed to the offset after a damaged segment; see \
                      `klamm tier verify`",
                 ));
-            }
-            starts => starts?,
-        };
-        for (partition, start) in starts {
-            output::line(format_args!("{partition} now starts at offset {start}"))?;
         }
-        Ok(())
-    })
+        starts => starts?,
+    };
+    for (partition, start) in starts {
+        output::line(format_args!("{partition} now starts at offset {start}"))?;
+    }
+    Ok(())
 }
 
 async fn check_permitted(
@@ -310,7 +292,6 @@ async fn check_dead_letters(
     }
 }
 
-/// Delete topics and their records.
 #[derive(Debug, clap::Args)]
 pub(super) struct DeleteArgs {
     /// Topic names
@@ -330,58 +311,54 @@ pub(super) struct DeleteArgs {
     discard_dead_letters: bool,
     #[command(flatten)]
     confirmation: Confirmation,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
+pub(super) async fn delete(args: &DeleteArgs, session: &Session) -> Result<(), Failure> {
     let patterns = args.regex.then(|| Patterns::parse_for_deletion(&args.topics)).transpose()?;
     let mut names: BTreeSet<String> = args.topics.iter().cloned().collect();
     if !args.regex && !args.dry_run {
         names.iter().try_for_each(|name| args.confirmation.check(name, "deleting it"))?;
     }
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        if let Some(patterns) = patterns {
-            let matching = patterns.topics(&admin).await?;
-            if matching.is_empty() && !args.if_exists {
-                return Err(select::no_match(&args.topics));
-            }
-            if !matching.is_empty() && !args.dry_run {
-                args.confirmation.check_matches("topics", &matching)?;
-            }
-            names = matching.into_iter().collect();
+    let admin = session.admin()?;
+    if let Some(patterns) = patterns {
+        let matching = patterns.topics(&admin).await?;
+        if matching.is_empty() && !args.if_exists {
+            return Err(select::no_match(&args.topics));
         }
-        if !args.discard_dead_letters {
-            check_dead_letters(&admin, &names).await?;
+        if !matching.is_empty() && !args.dry_run {
+            args.confirmation.check_matches("topics", &matching)?;
         }
-        check_owners(&admin, &names, !args.dry_run && !args.confirmation.yes).await?;
-        let kept_ms = admin.deleted_topics().await?.retention_ms;
-        for name in &names {
-            let result = match args.dry_run {
-                true => admin.cluster().topic(name, false).await.map(drop),
-                false => admin.delete_topic(name).await,
-            };
-            match result {
-                Ok(()) if args.dry_run => output::line(format_args!("{name} would be deleted"))?,
-                Ok(()) => {
-                    output::line(format_args!("deleted {name}"))?;
-                    if kept_ms > 0 && !engine::metadata::is_internal(name) {
-                        let period = diagnostics::text::age(kept_ms);
-                        output::note(format_args!(
-                            "it is kept for {period} unless a disk runs short: `klamm topic undelete` brings it back, and `klamm topic purge` erases it"
-                        ));
-                    }
+        names = matching.into_iter().collect();
+    }
+    if !args.discard_dead_letters {
+        check_dead_letters(&admin, &names).await?;
+    }
+    check_owners(&admin, &names, !args.dry_run && !args.confirmation.yes).await?;
+    let kept_ms = admin.deleted_topics().await?.retention_ms;
+    for name in &names {
+        let result = match args.dry_run {
+            true => admin.cluster().topic(name, false).await.map(drop),
+            false => admin.delete_topic(name).await,
+        };
+        match result {
+            Ok(()) if args.dry_run => output::line(format_args!("{name} would be deleted"))?,
+            Ok(()) => {
+                output::line(format_args!("deleted {name}"))?;
+                if kept_ms > 0 && !engine::metadata::is_internal(name) {
+                    let period = diagnostics::text::age(kept_ms);
+                    output::note(format_args!(
+                        "it is kept for {period} unless a disk runs short: `klamm topic undelete` brings it back, and `klamm topic purge` erases it"
+                    ));
                 }
-                Err(error)
-                    if args.if_exists
-                        && error.code() == Some(wire::ErrorCode::UnknownTopicOrPartition) =>
-                {
-                    output::line(format_args!("topic {name} does not exist"))?;
-                }
-                Err(error) => return Err(error.into()),
             }
+            Err(error)
+                if args.if_exists
+                    && error.code() == Some(wire::ErrorCode::UnknownTopicOrPartition) =>
+            {
+                output::line(format_args!("topic {name} does not exist"))?;
+            }
+            Err(error) => return Err(error.into()),
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }

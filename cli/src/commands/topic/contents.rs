@@ -10,12 +10,14 @@ use wire::acl::Operation;
 
 use crate::commands::consume::report_gaps;
 use crate::failure::Failure;
-use crate::options::{self, ConnectionArgs};
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::options;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
-/// Count a topic's records, by reading them.
+const OUTPUT_HELP: &str = "Output format: text prints the total, json also each partition's count";
+
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("output", |arg| arg.help(OUTPUT_HELP)))]
 pub(super) struct CountArgs {
     /// Topic name
     topic: String,
@@ -31,11 +33,8 @@ pub(super) struct CountArgs {
     /// Include records of open and aborted transactions
     #[arg(long)]
     uncommitted: bool,
-    /// Output format: text prints the total, json also each partition's count
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Serialize)]
@@ -50,39 +49,34 @@ struct PartitionCount {
     records: i64,
 }
 
-pub(super) fn count(args: &CountArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let isolation =
-            if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
-        let query = Query {
-            partitions: args.partition.clone(),
-            from: args.from,
-            to: args.until.or(Some(Start::End)),
-            isolation,
-            ..Query::default()
-        };
-        let reader =
-            Box::pin(Reader::open(&admin, &Default::default(), &args.topic, query)).await?;
-        report_gaps(&args.topic, reader.known_gaps());
-        let progress = output::progress(reader.remaining().unsigned_abs(), "offsets");
-        let mut partitions = Vec::new();
-        for (partition, offsets) in reader.unread() {
-            let records =
-                position::count_records(&admin, &partition, offsets.clone(), isolation).await?;
-            partitions.push(PartitionCount { partition: partition.partition, records });
-            progress.inc(offsets.end.abs_diff(offsets.start));
-        }
-        progress.finish_and_clear();
-        let records = partitions.iter().map(|it| it.records).sum();
-        match args.output {
-            Format::Json => output::json(&Count { records, partitions }),
-            Format::Text => output::line(records),
-        }
-    })
+pub(super) async fn count(args: &CountArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let isolation = if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
+    let query = Query {
+        partitions: args.partition.clone(),
+        from: args.from,
+        to: args.until.or(Some(Start::End)),
+        isolation,
+        ..Query::default()
+    };
+    let reader = Box::pin(Reader::open(&admin, &Default::default(), &args.topic, query)).await?;
+    report_gaps(&args.topic, reader.known_gaps());
+    let progress = output::progress(reader.remaining().unsigned_abs(), "offsets");
+    let mut partitions = Vec::new();
+    for (partition, offsets) in reader.unread() {
+        let records =
+            position::count_records(&admin, &partition, offsets.clone(), isolation).await?;
+        partitions.push(PartitionCount { partition: partition.partition, records });
+        progress.inc(offsets.end.abs_diff(offsets.start));
+    }
+    progress.finish_and_clear();
+    let records = partitions.iter().map(|it| it.records).sum();
+    match args.output {
+        Format::Json => output::json(&Count { records, partitions }),
+        Format::Text => output::line(records),
+    }
 }
 
-/// Show the partition that a key goes to.
 #[derive(Debug, clap::Args)]
 pub(super) struct LocateArgs {
     /// Topic name
@@ -93,11 +87,8 @@ pub(super) struct LocateArgs {
     /// How a key selects its partition [default: the one that has placed the topic's newest keys, or else java]
     #[arg(long, value_name = "NAME", value_parser = options::partitioner())]
     partitioner: Option<Partitioner>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Serialize)]
@@ -132,26 +123,24 @@ async fn usual_partitioner(
     Ok(partitioner)
 }
 
-pub(super) fn locate(args: &LocateArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let count = position::find_topic(&admin, &args.topic).await?.partitions.len().max(1) as u32;
-        let partitioner = match args.partitioner {
-            Some(partitioner) => partitioner,
-            None => usual_partitioner(&admin, args, count).await?,
-        };
-        let locations = args.keys.iter().map(|key| Location {
-            key,
-            partition: partitioner.partition(key.as_bytes(), count),
-            partitioner: partitioner.name(),
-        });
-        if args.output == Format::Json {
-            return output::json(&Vec::from_iter(locations));
-        }
-        let mut table = Table::new(&["KEY", "PARTITION", "PARTITIONER"]);
-        for Location { key, partition, partitioner } in locations {
-            table.row([key, &partition.map_or("any".to_owned(), |it| it.to_string()), partitioner]);
-        }
-        table.print()
-    })
+pub(super) async fn locate(args: &LocateArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let count = position::find_topic(&admin, &args.topic).await?.partitions.len().max(1) as u32;
+    let partitioner = match args.partitioner {
+        Some(partitioner) => partitioner,
+        None => usual_partitioner(&admin, args, count).await?,
+    };
+    let locations = args.keys.iter().map(|key| Location {
+        key,
+        partition: partitioner.partition(key.as_bytes(), count),
+        partitioner: partitioner.name(),
+    });
+    if args.output == Format::Json {
+        return output::json(&Vec::from_iter(locations));
+    }
+    let mut table = Table::new(&["KEY", "PARTITION", "PARTITIONER"]);
+    for Location { key, partition, partitioner } in locations {
+        table.row([key, &partition.map_or("any".to_owned(), |it| it.to_string()), partitioner]);
+    }
+    table.print()
 }

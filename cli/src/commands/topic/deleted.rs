@@ -8,9 +8,8 @@ use serde_json::json;
 
 use super::validated_config;
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
 use crate::output::{self, Format, Table};
-use crate::session;
+use crate::session::Session;
 
 const NOT_KEPT: &str = "this cluster keeps no deleted topics; that needs a finalized upgrade, and the Cluster's deletedTopicRetention or klamm.deleted.topic.retention.ms";
 
@@ -46,10 +45,7 @@ pub(super) async fn list(
     if retention_ms == 0 {
         output::note(NOT_KEPT);
     }
-    match format {
-        Format::Json => output::json(&rows),
-        Format::Text => table.print(),
-    }
+    format.print(&rows, |_| table.print())
 }
 
 /// Returns the deleted topics that have this name, of which there is at least one. `NAME~ID` is accepted too.
@@ -86,7 +82,6 @@ fn ambiguous(name: &str, found: &[&DeletedTopic]) -> Failure {
     ))
 }
 
-/// Bring back a deleted topic that is still kept.
 #[derive(Debug, clap::Args)]
 pub(super) struct UndeleteArgs {
     /// The name that the topic had
@@ -109,54 +104,50 @@ pub(super) struct UndeleteArgs {
     /// Show what would return and what would expire, without changing anything
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-pub(super) fn undelete(args: &UndeleteArgs) -> Result<(), Failure> {
+pub(super) async fn undelete(args: &UndeleteArgs, session: &Session) -> Result<(), Failure> {
     let settings = validated_config(&args.config)?;
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let deleted = admin.deleted_topics().await?;
-        let found = find(&deleted, &args.topic, args.id.as_deref())?;
-        let [topic] = found[..] else {
-            return Err(ambiguous(&args.topic, &found).hint("choose one with --id"));
-        };
-        let name = args.new_name.clone().unwrap_or_else(|| topic.name.to_string());
-        engine::metadata::check_topic_name(&name).map_err(Failure::usage)?;
-        let successor = admin.topics(None).await?.topics.remove(&name);
-        let mut hidden = String::new();
-        if let Some(successor) = &successor {
-            let newer = admin.preview_swap(&name).await?;
-            let bound = if newer.offline_partitions > 0 { "at least " } else { "" };
-            hidden = format!(
-                "the newer {name} (id {}), with {bound}{} records",
-                successor.id, newer.records
-            );
-            if !args.swap {
-                return Err(Failure::new(format!("a topic {name} exists; a swap would hide {hidden}")).hint(
+    let admin = session.admin()?;
+    let deleted = admin.deleted_topics().await?;
+    let found = find(&deleted, &args.topic, args.id.as_deref())?;
+    let [topic] = found[..] else {
+        return Err(ambiguous(&args.topic, &found).hint("choose one with --id"));
+    };
+    let name = args.new_name.clone().unwrap_or_else(|| topic.name.to_string());
+    engine::metadata::check_topic_name(&name).map_err(Failure::usage)?;
+    let successor = admin.topics(None).await?.topics.remove(&name);
+    let mut hidden = String::new();
+    if let Some(successor) = &successor {
+        let newer = admin.preview_swap(&name).await?;
+        let bound = if newer.offline_partitions > 0 { "at least " } else { "" };
+        hidden = format!(
+            "the newer {name} (id {}), with {bound}{} records",
+            successor.id, newer.records
+        );
+        if !args.swap {
+            return Err(Failure::new(format!("a topic {name} exists; a swap would hide {hidden}")).hint(
                     "add --as NEW to have both, or stop its clients and add --swap to delete and keep that one",
                 ));
-            }
-            admin.check_swap(&name).await?;
         }
-        let contents = preview(&admin, args, topic, &name, &settings).await?;
-        if args.dry_run {
-            if successor.is_some() {
-                output::line(format_args!("would delete and keep {hidden}"))?;
-            }
-            return output::line(format_args!("{name} would be undeleted: {contents}"));
+        admin.check_swap(&name).await?;
+    }
+    let contents = preview(&admin, args, topic, &name, &settings).await?;
+    if args.dry_run {
+        if successor.is_some() {
+            output::line(format_args!("would delete and keep {hidden}"))?;
         }
-        admin.undelete_topic(topic.topic_id, &name, args.swap, &settings).await?;
-        if let Some(successor) = successor {
-            output::line(format_args!("deleted and kept {hidden}"))?;
-            output::note(format_args!(
-                "restart the clients that have used it; until it is purged, `klamm topic undelete {name} --id={} --as NEW` brings it back",
-                successor.id
-            ));
-        }
-        output::line(format_args!("undeleted {name}: {contents}"))
-    })
+        return output::line(format_args!("{name} would be undeleted: {contents}"));
+    }
+    admin.undelete_topic(topic.topic_id, &name, args.swap, &settings).await?;
+    if let Some(successor) = successor {
+        output::line(format_args!("deleted and kept {hidden}"))?;
+        output::note(format_args!(
+            "restart the clients that have used it; until it is purged, `klamm topic undelete {name} --id={} --as NEW` brings it back",
+            successor.id
+        ));
+    }
+    output::line(format_args!("undeleted {name}: {contents}"))
 }
 
 /// Describes the topic's contents, and warns of what retention removes.
@@ -235,8 +226,6 @@ pub(super) struct PurgeArgs {
     /// Print the topics without erasing anything
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 /// To purge a topic usually means to empty it. So the name of a live topic gets a question, or a warning in a script.
@@ -264,34 +253,29 @@ fn confirm_purge(name: &str, kept: &[&DeletedTopic], is_dry_run: bool) -> Result
     }
 }
 
-pub(super) fn purge(args: &PurgeArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let deleted = admin.deleted_topics().await?;
-        let mut selected = BTreeMap::new();
-        let live = admin.topics(Some(&args.topics)).await?.topics;
-        for name in &args.topics {
-            let found = find(&deleted, name, args.id.as_deref());
-            if live.contains_key(name) && args.id.is_none() && !args.all {
-                confirm_purge(name, found.as_deref().unwrap_or_default(), args.dry_run)?;
-            }
-            let found = found?;
-            if found.len() > 1 && !args.all {
-                return Err(ambiguous(name, &found).hint("choose one with --id, or add --all"));
-            }
-            selected.extend(found.into_iter().map(|it| (&it.current_name, it)));
+pub(super) async fn purge(args: &PurgeArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let deleted = admin.deleted_topics().await?;
+    let mut selected = BTreeMap::new();
+    let live = admin.topics(Some(&args.topics)).await?.topics;
+    for name in &args.topics {
+        let found = find(&deleted, name, args.id.as_deref());
+        if live.contains_key(name) && args.id.is_none() && !args.all {
+            confirm_purge(name, found.as_deref().unwrap_or_default(), args.dry_run)?;
         }
-        for topic in selected.into_values() {
-            if args.dry_run {
-                output::line(format_args!(
-                    "{} (id {}) would be purged",
-                    topic.name, topic.topic_id
-                ))?;
-            } else {
-                admin.purge_topic(topic).await?;
-                output::line(format_args!("purged {} (id {})", topic.name, topic.topic_id))?;
-            }
+        let found = found?;
+        if found.len() > 1 && !args.all {
+            return Err(ambiguous(name, &found).hint("choose one with --id, or add --all"));
         }
-        Ok(())
-    })
+        selected.extend(found.into_iter().map(|it| (&it.current_name, it)));
+    }
+    for topic in selected.into_values() {
+        if args.dry_run {
+            output::line(format_args!("{} (id {}) would be purged", topic.name, topic.topic_id))?;
+        } else {
+            admin.purge_topic(topic).await?;
+            output::line(format_args!("purged {} (id {})", topic.name, topic.topic_id))?;
+        }
+    }
+    Ok(())
 }

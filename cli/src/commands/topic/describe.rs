@@ -9,12 +9,10 @@ use serde::Serialize;
 
 use super::select;
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
+use crate::output::{self, Format, Table};
 use crate::owner::Owner;
-use crate::session;
+use crate::session::Session;
 
-/// Show a topic's partitions, offsets and settings.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Compaction and transactions leave offsets without a record. `klamm topic count` counts the records."
@@ -29,11 +27,8 @@ pub(super) struct DescribeArgs {
     /// Include settings that have their default value
     #[arg(short, long)]
     all: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 #[derive(Serialize)]
@@ -67,23 +62,21 @@ struct ConfigRow {
     source: String,
 }
 
-pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
-    session::run(async {
-        let (admin, mut topics) = (session::admin(&args.connect)?, Vec::new());
-        for name in select::names(&admin, &args.topics, args.regex).await? {
-            topics.push(describe(&admin, &name, args.all).await?);
-        }
-        match (args.output, &topics[..]) {
-            (Format::Json, [only]) if !args.regex => output::json(only),
-            (Format::Json, _) => output::json(&topics),
-            (Format::Text, _) => topics.iter().enumerate().try_for_each(|(index, details)| {
-                if index > 0 {
-                    output::line("")?;
-                }
-                print(details)
-            }),
-        }
-    })
+pub(super) async fn run(args: &DescribeArgs, session: &Session) -> Result<(), Failure> {
+    let (admin, mut topics) = (session.admin()?, Vec::new());
+    for name in select::names(&admin, &args.topics, args.regex).await? {
+        topics.push(describe(&admin, &name, args.all).await?);
+    }
+    match (args.output, &topics[..]) {
+        (Format::Json, [only]) if !args.regex => output::json(only),
+        (Format::Json, _) => output::json(&topics),
+        (Format::Text, _) => topics.iter().enumerate().try_for_each(|(index, details)| {
+            if index > 0 {
+                output::line("")?;
+            }
+            print(details)
+        }),
+    }
 }
 
 async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<TopicDetails, Failure> {

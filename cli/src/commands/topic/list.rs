@@ -7,11 +7,9 @@ use serde::Serialize;
 
 use super::select::Patterns;
 use crate::failure::Failure;
-use crate::options::ConnectionArgs;
-use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::output::{self, Format, Table};
+use crate::session::Session;
 
-/// List topics with their size.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
     /// Only topics whose whole name matches this regular expression; may be repeated
@@ -23,11 +21,8 @@ pub(super) struct ListArgs {
     /// List the deleted topics that can still be undeleted
     #[arg(long, conflicts_with = "internal")]
     deleted: bool,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
-    output: Format,
     #[command(flatten)]
-    connect: ConnectionArgs,
+    output: Format,
 }
 
 /// A row of `klamm topic list`.
@@ -96,19 +91,13 @@ pub(crate) fn table(rows: &[TopicRow]) -> Table {
     table
 }
 
-pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &ListArgs, session: &Session) -> Result<(), Failure> {
     let patterns = Patterns::parse(&args.regex)?;
-    session::run(async {
-        if args.deleted {
-            let is_selected = |name: &str| args.regex.is_empty() || patterns.matches(name);
-            return super::deleted::list(&session::admin(&args.connect)?, is_selected, args.output)
-                .await;
-        }
-        let mut rows = gather(&session::admin(&args.connect)?, args.internal).await?;
-        rows.retain(|it| args.regex.is_empty() || patterns.matches(&it.name));
-        match args.output {
-            Format::Json => output::json(&rows),
-            Format::Text => table(&rows).print(),
-        }
-    })
+    if args.deleted {
+        let is_selected = |name: &str| args.regex.is_empty() || patterns.matches(name);
+        return super::deleted::list(&session.admin()?, is_selected, args.output).await;
+    }
+    let mut rows = gather(&session.admin()?, args.internal).await?;
+    rows.retain(|it| args.regex.is_empty() || patterns.matches(&it.name));
+    args.output.print(&rows, |rows| table(rows).print())
 }

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use super::{consume, produce};
 use crate::failure::Failure;
 use crate::output;
+use crate::session::Connected;
 
 mod change;
 mod contents;
@@ -19,7 +20,6 @@ pub(crate) mod select;
 
 pub(crate) use list::{gather, table};
 
-/// List, describe, create, alter, reassign and delete topics.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopicArgs {
     #[command(subcommand)]
@@ -30,61 +30,60 @@ pub(crate) struct TopicArgs {
 enum TopicCommand {
     /// List topics with their size
     #[command(visible_alias = "ls")]
-    List(list::ListArgs),
+    List(Connected<list::ListArgs>),
     /// Show a topic's partitions, offsets and settings
-    Describe(describe::DescribeArgs),
+    Describe(Connected<describe::DescribeArgs>),
     /// Count a topic's records, by reading them
-    Count(contents::CountArgs),
+    Count(Connected<contents::CountArgs>),
     /// Show the partition that a key goes to
-    Locate(contents::LocateArgs),
+    Locate(Connected<contents::LocateArgs>),
     /// Create topics
-    Create(change::CreateArgs),
+    Create(Connected<change::CreateArgs>),
     /// Change a topic's settings
-    Alter(change::AlterArgs),
+    Alter(Connected<change::AlterArgs>),
     /// Add partitions to a topic
-    AddPartitions(change::AddPartitionsArgs),
+    AddPartitions(Connected<change::AddPartitionsArgs>),
     /// Change a topic's replication factor
-    SetReplicas(replicas::SetReplicasArgs),
+    SetReplicas(Connected<replicas::SetReplicasArgs>),
     /// Move replicas to other brokers
-    Reassign(replicas::ReassignArgs),
+    Reassign(Connected<replicas::ReassignArgs>),
     /// Elect preferred leaders, or force an unclean election
-    ElectLeaders(replicas::ElectLeadersArgs),
+    ElectLeaders(Connected<replicas::ElectLeadersArgs>),
     /// Delete a topic's oldest records, or all of them
-    Trim(change::TrimArgs),
+    Trim(Connected<change::TrimArgs>),
     /// Delete topics and their records
     #[command(visible_alias = "rm")]
-    Delete(change::DeleteArgs),
+    Delete(Connected<change::DeleteArgs>),
     /// Bring back a deleted topic that is still kept
-    Undelete(deleted::UndeleteArgs),
+    Undelete(Connected<deleted::UndeleteArgs>),
     /// Erase deleted topics that are still kept. To empty a topic, use trim
-    Purge(deleted::PurgeArgs),
+    Purge(Connected<deleted::PurgeArgs>),
     /// Same as `klamm produce`
     #[command(hide = true)]
-    Produce(produce::ProduceArgs),
+    Produce(Connected<produce::ProduceArgs>),
     /// Same as `klamm consume`
     #[command(hide = true)]
-    Consume(consume::ConsumeArgs),
+    Consume(Connected<consume::ConsumeArgs>),
 }
 
-/// Runs the subcommand.
 pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
     match &args.command {
-        TopicCommand::List(args) => list::run(args),
-        TopicCommand::Describe(args) => describe::run(args),
-        TopicCommand::Count(args) => contents::count(args),
-        TopicCommand::Locate(args) => contents::locate(args),
-        TopicCommand::Create(args) => change::create(args),
-        TopicCommand::Alter(args) => change::alter(args),
-        TopicCommand::AddPartitions(args) => change::add_partitions(args),
-        TopicCommand::SetReplicas(args) => replicas::set_replicas(args),
-        TopicCommand::Reassign(args) => replicas::reassign(args),
-        TopicCommand::ElectLeaders(args) => replicas::elect_leaders(args),
-        TopicCommand::Trim(args) => change::trim(args),
-        TopicCommand::Delete(args) => change::delete(args),
-        TopicCommand::Undelete(args) => deleted::undelete(args),
-        TopicCommand::Purge(args) => deleted::purge(args),
-        TopicCommand::Produce(args) => produce::run(args),
-        TopicCommand::Consume(args) => consume::run(args),
+        TopicCommand::List(args) => args.run(list::run),
+        TopicCommand::Describe(args) => args.run(describe::run),
+        TopicCommand::Count(args) => args.run(contents::count),
+        TopicCommand::Locate(args) => args.run(contents::locate),
+        TopicCommand::Create(args) => args.run(change::create),
+        TopicCommand::Alter(args) => args.run(change::alter),
+        TopicCommand::AddPartitions(args) => args.run(change::add_partitions),
+        TopicCommand::SetReplicas(args) => args.run(replicas::set_replicas),
+        TopicCommand::Reassign(args) => args.run(replicas::reassign),
+        TopicCommand::ElectLeaders(args) => args.run(replicas::elect_leaders),
+        TopicCommand::Trim(args) => args.run(change::trim),
+        TopicCommand::Delete(args) => args.run(change::delete),
+        TopicCommand::Undelete(args) => args.run(deleted::undelete),
+        TopicCommand::Purge(args) => args.run(deleted::purge),
+        TopicCommand::Produce(args) => args.run(produce::run),
+        TopicCommand::Consume(args) => args.run(consume::run),
     }
 }
 

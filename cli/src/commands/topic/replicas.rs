@@ -8,14 +8,14 @@ use client::admin::placement;
 use client::{Admin, TopicPartition};
 
 use crate::failure::Failure;
-use crate::options::{ConnectionArgs, Wait};
-use crate::{output, session};
+use crate::options::Wait;
+use crate::output;
+use crate::session::Session;
 use records::position;
 
 /// How often to poll the progress of reassignments.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Move replicas to other brokers.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "The reassignment continues after this command exits. Clients can keep \
                         running.")]
@@ -33,11 +33,8 @@ pub(super) struct ReassignArgs {
     partition: Vec<i32>,
     #[command(flatten)]
     wait: Wait,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-/// Change a topic's replication factor.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "New replicas go to the running brokers with the fewest replicas, in other racks \
@@ -55,11 +52,8 @@ pub(super) struct SetReplicasArgs {
     dry_run: bool,
     #[command(flatten)]
     wait: Wait,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
-/// Elect preferred leaders, or force an unclean election.
 #[derive(Debug, clap::Args)]
 pub(super) struct ElectLeadersArgs {
     /// Topic name [default: all topics]
@@ -74,58 +68,50 @@ pub(super) struct ElectLeadersArgs {
     /// With --unclean, show the replicas' logs and what would be lost, without electing
     #[arg(long, requires = "unclean")]
     dry_run: bool,
-    #[command(flatten)]
-    connect: ConnectionArgs,
 }
 
 type Reassignments = BTreeMap<TopicPartition, Option<Vec<i32>>>;
 
-pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let mut partitions = position::partitions(&admin, &args.topic, &args.partition).await?;
-        if args.cancel && args.partition.is_empty() {
-            let moving = admin.list_reassignments().await?;
-            partitions.retain(|partition| moving.contains_key(partition));
-        }
-        let to = (!args.cancel).then(|| args.to.clone());
-        let moves: Reassignments =
-            partitions.into_iter().map(|partition| (partition, to.clone())).collect();
-        if moves.is_empty() {
-            return output::line(format_args!("no reassignment of {} is in progress", args.topic));
-        }
-        start_reassignments(&admin, &moves, &args.wait).await
-    })
+pub(super) async fn reassign(args: &ReassignArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let mut partitions = position::partitions(&admin, &args.topic, &args.partition).await?;
+    if args.cancel && args.partition.is_empty() {
+        let moving = admin.list_reassignments().await?;
+        partitions.retain(|partition| moving.contains_key(partition));
+    }
+    let to = (!args.cancel).then(|| args.to.clone());
+    let moves: Reassignments =
+        partitions.into_iter().map(|partition| (partition, to.clone())).collect();
+    if moves.is_empty() {
+        return output::line(format_args!("no reassignment of {} is in progress", args.topic));
+    }
+    start_reassignments(&admin, &moves, &args.wait).await
 }
 
-pub(super) fn set_replicas(args: &SetReplicasArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let topic = &position::find_topic(&admin, &args.topic).await?;
-        let brokers = operator::kafka::scale_down::without_controllers(
-            &admin,
-            admin.describe_brokers().await?,
-        )
-        .await?;
-        let moves = admin.list_reassignments().await?;
-        let to = usize::from(args.to);
-        let plan = placement::plan_replication_factor(&args.topic, topic, &moves, &brokers, to);
-        let plan = plan.map_err(|error| {
-            Failure::new(error.to_string())
-                .hint("request fewer replicas, or check `klamm cluster brokers`")
-        })?;
-        let moves: Reassignments =
-            plan.into_iter().map(|(partition, to)| (partition, Some(to))).collect();
-        if moves.is_empty() {
-            return output::line(format_args!("{} already has {} replicas", args.topic, args.to));
-        }
-        if args.dry_run {
-            return moves
-                .iter()
-                .try_for_each(|(partition, to)| print_reassignment(partition, to.as_deref()));
-        }
-        start_reassignments(&admin, &moves, &args.wait).await
-    })
+pub(super) async fn set_replicas(args: &SetReplicasArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let topic = &position::find_topic(&admin, &args.topic).await?;
+    let brokers =
+        operator::kafka::scale_down::without_controllers(&admin, admin.describe_brokers().await?)
+            .await?;
+    let moves = admin.list_reassignments().await?;
+    let to = usize::from(args.to);
+    let plan = placement::plan_replication_factor(&args.topic, topic, &moves, &brokers, to);
+    let plan = plan.map_err(|error| {
+        Failure::new(error.to_string())
+            .hint("request fewer replicas, or check `klamm cluster brokers`")
+    })?;
+    let moves: Reassignments =
+        plan.into_iter().map(|(partition, to)| (partition, Some(to))).collect();
+    if moves.is_empty() {
+        return output::line(format_args!("{} already has {} replicas", args.topic, args.to));
+    }
+    if args.dry_run {
+        return moves
+            .iter()
+            .try_for_each(|(partition, to)| print_reassignment(partition, to.as_deref()));
+    }
+    start_reassignments(&admin, &moves, &args.wait).await
 }
 
 async fn start_reassignments(
@@ -196,36 +182,37 @@ async fn wait_for_reassignments(
     }
 }
 
-pub(super) fn elect_leaders(args: &ElectLeadersArgs) -> Result<(), Failure> {
-    session::run(async {
-        let admin = session::admin(&args.connect)?;
-        let partitions: Option<Vec<TopicPartition>> = match &args.topic {
-            None => None,
-            Some(topic) => {
-                let partitions = position::partitions(&admin, topic, &args.partition).await?;
-                Some(partitions.into_iter().collect())
-            }
-        };
-        let mut results = match args.dry_run {
-            true => admin.preview_unclean_election(partitions.as_deref()).await?,
-            false => admin.elect_leaders(args.unclean, partitions.as_deref()).await?,
-        };
-        // Omit partitions that need no election.
-        let is_not_needed =
-            |error: &client::Error| error.code() == Some(wire::ErrorCode::ElectionNotNeeded);
-        results.retain(|_, result| !result.as_ref().is_err_and(is_not_needed));
-        if results.is_empty() {
-            return output::line("no election is needed");
+pub(super) async fn elect_leaders(
+    args: &ElectLeadersArgs,
+    session: &Session,
+) -> Result<(), Failure> {
+    let admin = session.admin()?;
+    let partitions: Option<Vec<TopicPartition>> = match &args.topic {
+        None => None,
+        Some(topic) => {
+            let partitions = position::partitions(&admin, topic, &args.partition).await?;
+            Some(partitions.into_iter().collect())
         }
-        let verb = if args.dry_run { "would get" } else { "has" };
-        print_results(&results, |partition| match &results[partition] {
-            Ok(Some(outcome)) => {
-                output::line(format_args!("{partition} {verb} a new leader: {outcome}"))
-            }
-            _ if args.unclean => output::line(format_args!(
-                "{partition} {verb} a new leader: the first running replica, because a broker is too old to report its log"
-            )),
-            _ => output::line(format_args!("{partition} has a new leader")),
-        })
+    };
+    let mut results = match args.dry_run {
+        true => admin.preview_unclean_election(partitions.as_deref()).await?,
+        false => admin.elect_leaders(args.unclean, partitions.as_deref()).await?,
+    };
+    // Omit partitions that need no election.
+    let is_not_needed =
+        |error: &client::Error| error.code() == Some(wire::ErrorCode::ElectionNotNeeded);
+    results.retain(|_, result| !result.as_ref().is_err_and(is_not_needed));
+    if results.is_empty() {
+        return output::line("no election is needed");
+    }
+    let verb = if args.dry_run { "would get" } else { "has" };
+    print_results(&results, |partition| match &results[partition] {
+        Ok(Some(outcome)) => {
+            output::line(format_args!("{partition} {verb} a new leader: {outcome}"))
+        }
+        _ if args.unclean => output::line(format_args!(
+            "{partition} {verb} a new leader: the first running replica, because a broker is too old to report its log"
+        )),
+        _ => output::line(format_args!("{partition} has a new leader")),
     })
 }

@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::{SourceArgs, Target, definition_of, describe, inventory, source_failure, state_of};
 use crate::failure::Failure;
-use crate::output::{self, Format, FormatParser, Table, pluralize, printable};
-use crate::session;
+use crate::output::{self, Format, Table, pluralize, printable};
+use crate::session::Session;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -30,8 +30,7 @@ pub(crate) struct VerifyArgs {
     /// What not to compare, separated by commas. With `retention`, this cluster may have deleted old records
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     skip: Vec<Kind>,
-    /// Output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    #[command(flatten)]
     output: Format,
     #[command(flatten)]
     target: Target,
@@ -134,16 +133,14 @@ impl Verification<'_> {
     }
 }
 
-pub(super) async fn run(args: &VerifyArgs) -> Result<(), Failure> {
-    let admin = session::admin(&args.target.connect)?;
+pub(super) async fn run(args: &VerifyArgs, session: &Session) -> Result<(), Failure> {
+    let admin = session.admin()?;
     let mirror = describe(&admin, &args.target.name, false).await?;
     let spec = definition_of(&mirror)?;
     let verification = Verification {
         args,
         local: MirrorSource::new(admin.cluster().clone()),
-        source: MirrorSource::new(
-            args.source.admin(&spec.bootstrap, &args.target.connect)?.cluster().clone(),
-        ),
+        source: MirrorSource::new(args.source.admin(&spec.bootstrap, session)?.cluster().clone()),
         selection: Selection::new(&spec).map_err(Failure::new)?,
         state: state_of(&mirror)?,
         spec,
