@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use clap::builder::{PossibleValue, TypedValueParser};
+use comfy_table::{ColumnConstraint, Width, presets};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
@@ -155,64 +156,54 @@ pub(crate) fn prompt(question: impl std::fmt::Display) -> Result<Option<String>,
 }
 
 /// The minimum width to which a long name is truncated.
-const MIN_NAME_WIDTH: usize = 12;
+const MIN_NAME_WIDTH: u16 = 12;
+/// The spaces between two columns.
+const GAP: u16 = 3;
 
 /// A table with a header and aligned columns, in the style of `kubectl get`.
-pub(crate) struct Table {
-    rows: Vec<Vec<String>>,
-}
+pub(crate) struct Table(comfy_table::Table);
 
 impl Table {
-    /// Creates a table with these column headers.
     pub(crate) fn new(heading: &[&str]) -> Self {
-        Self { rows: vec![heading.iter().map(|cell| (*cell).to_owned()).collect()] }
+        let mut table = comfy_table::Table::new();
+        table.load_style(presets::NOTHING).set_header(heading.iter().map(|cell| printable(cell)));
+        Self(table)
     }
 
-    /// Adds a row.
     pub(crate) fn row<C: ToString>(&mut self, cells: impl IntoIterator<Item = C>) {
-        self.rows.push(cells.into_iter().map(|cell| printable(&cell.to_string())).collect());
+        self.0.add_row(cells.into_iter().map(|cell| printable(&cell.to_string())));
     }
 
     /// Whether the table has no rows besides the header.
     pub(crate) fn is_empty(&self) -> bool {
-        self.rows.len() < 2
+        self.0.is_empty()
     }
 
     /// Returns the formatted lines, without trailing spaces.
     pub(crate) fn lines(&self) -> Vec<String> {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..columns)
-            .map(|column| {
-                let cells = self.rows.iter().filter_map(|row| row.get(column));
-                cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-            })
-            .collect();
-        let line = |row: &Vec<String>| {
-            let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}   "));
-            cells.collect::<String>().trim_end().to_owned()
-        };
-        self.rows.iter().map(line).collect()
+        let mut table = self.0.clone();
+        for column in table.column_iter_mut() {
+            column.set_padding((0, GAP));
+        }
+        table.lines().map(|line| line.trim_end().to_owned()).collect()
     }
 
     /// Like [`Table::lines`], but truncates the first column if the lines would be wider than
     /// `columns`.
     pub(crate) fn lines_within(&self, columns: usize) -> Vec<String> {
-        let lines = self.lines();
-        let excess = lines.iter().map(|line| line.chars().count()).max().unwrap_or(0);
-        let excess = excess.saturating_sub(columns);
-        if excess == 0 {
-            return lines;
+        let widths = self.0.column_max_content_widths();
+        let others: usize =
+            widths.iter().skip(1).map(|it| usize::from(GAP) + usize::from(*it)).sum();
+        let room = u16::try_from(columns.saturating_sub(others)).unwrap_or(u16::MAX);
+        let limit = Width::Fixed(room.max(MIN_NAME_WIDTH).saturating_add(GAP));
+        let mut table = self.0.clone();
+        table.set_constraints([ColumnConstraint::UpperBoundary(limit)]);
+        // No cell has a line break, so a name is cut at the limit and not after a word.
+        table.set_delimiter('\n').set_truncation_indicator("…");
+        for row in table.row_iter_mut() {
+            row.max_height(1);
         }
-        let names = self.rows.iter().filter_map(|row| row.first());
-        let longest = names.map(|name| name.chars().count()).max().unwrap_or(0);
-        let name_width = longest.saturating_sub(excess).max(MIN_NAME_WIDTH);
-        let mut rows = self.rows.clone();
-        for name in rows.iter_mut().filter_map(|row| row.first_mut()) {
-            if name.chars().count() > name_width {
-                *name = name.chars().take(name_width - 1).chain(['…']).collect();
-            }
-        }
-        Self { rows }.lines()
+        Self(table).lines()
     }
 
     /// Writes the table to standard output.
@@ -235,6 +226,16 @@ mod tests {
         table.row(["a-long-name", "7"]);
         table.row(["b", ""]);
         assert_eq!(table.lines(), ["NAME          LAG", "a-long-name   7", "b"]);
+    }
+
+    #[test]
+    fn columns_are_aligned_by_display_width() {
+        let mut table = Table::new(&["NAME", "LAG"]);
+        table.row(["注文処理", "7"]);
+        table.row(["cafe\u{301}", "8", "a cell without a heading"]);
+        let expected =
+            ["NAME       LAG", "注文処理   7", "cafe\u{301}       8     a cell without a heading"];
+        assert_eq!(table.lines(), expected);
     }
 
     #[test]

@@ -64,7 +64,7 @@ pub use resource::{Key, Kind, Resource};
 pub use rules::{FieldError, validate};
 pub use topic::{Topic, TopicSpec, TopicStatus};
 pub use user::{User, UserSpec, UserStatus};
-pub use values::{duration, limit, quantity, scalar};
+pub use values::{duration, limit, quantity, scalar, units};
 pub use yaml_tree::yaml_values;
 
 /// The API group of all kinds.

@@ -147,7 +147,7 @@ async fn verify(args: &VerifyArgs, session: &Session) -> Result<(), Failure> {
     let admin = &session.admin()?;
     let Verified { segments, bytes, damaged, unfinished } =
         verify_segments(session, partitions(admin, names).await?).await?;
-    let size = indicatif::HumanBytes(bytes);
+    let size = output::bytes(bytes.cast_signed());
     if damaged == 0 {
         output::line(format_args!("{segments} segments ({size}) are intact"))?;
     }

@@ -14,17 +14,10 @@ pub fn age(ms: i64) -> String {
 
 /// Formats a byte count with a binary unit: `1.5 MiB`.
 pub fn bytes(count: i64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if count < 1024 {
-        return format!("{count} B");
+    match u64::try_from(count) {
+        Ok(count) => bytesize::ByteSize(count).to_string(),
+        Err(_) => format!("{count} B"),
     }
-    let mut amount = count as f64 / 1024.0;
-    let mut unit = 0;
-    while amount >= 1024.0 && unit + 1 < UNITS.len() {
-        amount /= 1024.0;
-        unit += 1;
-    }
-    format!("{amount:.1} {}", UNITS[unit])
 }
 
 /// Formats a lag. With records in partitions that have no commit, only its range is known.

@@ -1,74 +1,17 @@
-//! Durations and sizes, in every spelling that a command, a page or a resource has for them.
+//! Durations and sizes in commands and pages, and the settings that take them.
 
 use std::time::Duration;
 
+use crds::units::{SIZES, TIMES, Unit};
+
 use crate::{Problem, invalid};
-
-/// A unit's spellings, of which the first is printed, and its size.
-type Unit = (&'static [&'static str], i64);
-
-const SECOND: i64 = 1000;
-const WEEK: Unit = (&["w", "week", "weeks"], 7 * 86_400 * SECOND);
-const TIMES: &[Unit] = &[
-    (&["d", "day", "days"], 86_400 * SECOND),
-    (&["h", "hour", "hours"], 3600 * SECOND),
-    (&["min", "m", "minute", "minutes"], 60 * SECOND),
-    (&["s", "sec", "second", "seconds"], SECOND),
-    (&["ms"], 1),
-];
-const SIZES: &[Unit] = &[
-    (&["TiB", "Ti"], 1 << 40),
-    (&["GiB", "Gi"], 1 << 30),
-    (&["MiB", "Mi"], 1 << 20),
-    (&["KiB", "Ki"], 1 << 10),
-    (&["B", ""], 1),
-];
-/// These are read, but never printed in a setting.
-const OTHER_SIZES: &[Unit] = &[
-    (&["EiB", "Ei"], 1 << 60),
-    (&["PiB", "Pi"], 1 << 50),
-    (&["kB", "KB", "k", "K"], 1000),
-    (&["MB", "M"], 1000_i64.pow(2)),
-    (&["GB", "G"], 1000_i64.pow(3)),
-    (&["TB", "T"], 1000_i64.pow(4)),
-    (&["PB", "P"], 1000_i64.pow(5)),
-    (&["EB", "E"], 1000_i64.pow(6)),
-];
-const FRACTION_DIGITS_MAX: usize = 3;
-
-/// Reads a number and its unit. Returns their product, rounded up, and the rest of the text.
-fn amount<'a>(text: &'a str, units: &[&[Unit]]) -> Option<(i64, &'a str)> {
-    let split = |text: &'a str, is_part: fn(char) -> bool| {
-        text.split_at(text.find(|it| !is_part(it)).unwrap_or(text.len()))
-    };
-    let (number, rest) = split(text, |it| it.is_ascii_digit() || it == '.');
-    let (name, rest) = split(rest.trim_start(), char::is_alphabetic);
-    let (_, size) = units.iter().copied().flatten().find(|(names, _)| names.contains(&name))?;
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    if whole.is_empty() || !(1..=FRACTION_DIGITS_MAX).contains(&fraction.len()) {
-        return None;
-    }
-    let thousandths: u128 = format!("{whole}{fraction:0<FRACTION_DIGITS_MAX$}").parse().ok()?;
-    let product = thousandths.checked_mul(size.unsigned_abs().into())?.div_ceil(1000);
-    Some((product.try_into().ok()?, rest.trim_start()))
-}
 
 /// Parses a duration such as `7d`, `1h30m`, `1.5 h` or `90 seconds` into milliseconds.
 pub fn milliseconds(text: &str) -> Result<i64, Problem> {
-    let malformed = || {
+    crds::units::milliseconds(text).ok_or_else(|| {
         invalid(format!("{text:?} is not a valid duration"))
             .with_hint("numbers with w, d, h, m, s or ms, for example 7d or 1h30m")
-    };
-    let mut total: i64 = 0;
-    let mut rest = text.trim();
-    loop {
-        let (part, after) = amount(rest, &[TIMES, &[WEEK]]).ok_or_else(malformed)?;
-        total = total.checked_add(part).ok_or_else(malformed)?;
-        if after.is_empty() {
-            return Ok(total);
-        }
-        rest = after;
-    }
+    })
 }
 
 /// Like [`milliseconds`].
@@ -78,11 +21,10 @@ pub fn duration(text: &str) -> Result<Duration, Problem> {
 
 /// Parses a size such as `512`, `10Gi`, `1.5 MiB` or `5MB` into bytes.
 pub fn size(text: &str) -> Result<u64, Problem> {
-    match amount(text.trim(), &[SIZES, OTHER_SIZES]) {
-        Some((bytes, "")) => Ok(bytes.unsigned_abs()),
-        _ => Err(invalid(format!("{text:?} is not a valid size"))
-            .with_hint("a number and a unit, for example 10Gi or 500M")),
-    }
+    crds::units::bytes(text).map(i64::unsigned_abs).ok_or_else(|| {
+        invalid(format!("{text:?} is not a valid size"))
+            .with_hint("a number and a unit, for example 10Gi or 500M")
+    })
 }
 
 /// Parses a size per second, which may end with `/s`.
@@ -157,20 +99,10 @@ mod tests {
     }
 
     #[test]
-    fn the_spellings_of_resources_mean_the_same() {
-        for text in ["7d", "1h30m", "500ms", "1w2d", "0s", "1m1ms"] {
-            assert_eq!(milliseconds(text).ok(), crds::Span(text.to_owned()).millis().ok());
-        }
-        for text in ["0", "10", "10Gi", "1.5Gi", "500M", "0.001", "1k", "7Ei", "9Ei", "2P"] {
-            let expected = crds::Quantity(text.to_owned()).bytes().map(i64::unsigned_abs);
-            assert_eq!(size(text).ok(), expected.ok(), "{text}");
-        }
-    }
-
-    #[test]
     fn what_commands_print_is_accepted() {
         assert_eq!(milliseconds("90 seconds"), Ok(90_000));
         assert_eq!(milliseconds("1.5 h"), Ok(5_400_000));
+        assert_eq!(milliseconds("1.5d"), Ok(129_600_000));
         assert_eq!(size("1.5 KiB"), Ok(1536));
         assert_eq!(byte_rate("5 MB/s"), Ok(5_000_000));
         for text in ["", "7", "d", "-1h", "1h30"] {

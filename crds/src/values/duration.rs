@@ -1,7 +1,9 @@
 //! Human-readable durations, such as `7d`, `1h30m` and `500ms`.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use regex_lite::Regex;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +20,7 @@ pub struct Span(pub String);
 )]
 pub struct SpanError(String);
 
+const LENGTH_MAX: usize = 32;
 const PATTERN: &str = r"^([0-9]{1,9}(ms|s|m|h|d|w))+$";
 
 impl Span {
@@ -27,7 +30,11 @@ impl Span {
     /// If the string is malformed. A valid one has at most 32 characters and nine digits per
     /// number, which cannot overflow 64 bits.
     pub fn millis(&self) -> Result<i64, SpanError> {
-        parse(&self.0).ok_or_else(|| SpanError(self.0.clone()))
+        static FORM: LazyLock<Regex> = LazyLock::new(|| Regex::new(PATTERN).expect("it is valid"));
+        match super::units::milliseconds(&self.0) {
+            Some(ms) if self.0.len() <= LENGTH_MAX && FORM.is_match(&self.0) => Ok(ms),
+            _ => Err(SpanError(self.0.clone())),
+        }
     }
 
     /// Parses the string into a [`Duration`].
@@ -49,7 +56,7 @@ impl JsonSchema for Span {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "maxLength": 32, "pattern": PATTERN })
+        json_schema!({ "type": "string", "maxLength": LENGTH_MAX, "pattern": PATTERN })
     }
 }
 
@@ -80,37 +87,8 @@ impl JsonSchema for SpanOrManual {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "maxLength": 32, "pattern": PATTERN_OR_MANUAL })
+        json_schema!({ "type": "string", "maxLength": LENGTH_MAX, "pattern": PATTERN_OR_MANUAL })
     }
-}
-
-fn parse(text: &str) -> Option<i64> {
-    if text.is_empty() || text.len() > 32 {
-        return None;
-    }
-    let mut total = 0i64;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let unit_start = rest.find(|c: char| !c.is_ascii_digit())?;
-        let (number, tail) = rest.split_at(unit_start);
-        if !(1..=9).contains(&number.len()) {
-            return None;
-        }
-        let unit_end = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit_end);
-        let unit_ms = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            "w" => 604_800_000,
-            _ => return None,
-        };
-        total = total.checked_add(number.parse::<i64>().ok()?.checked_mul(unit_ms)?)?;
-        rest = tail;
-    }
-    Some(total)
 }
 
 #[cfg(test)]
@@ -133,6 +111,7 @@ mod tests {
             ("1w2d", 777_600_000),
             ("0s", 0),
             ("1m1ms", 60_001),
+            ("30m1h1h", 9_000_000),
         ] {
             assert_eq!(Span(text.to_owned()).millis(), Ok(ms), "{text}");
         }

@@ -4,3 +4,4 @@ pub mod duration;
 pub mod limit;
 pub mod quantity;
 pub mod scalar;
+pub mod units;

@@ -1,5 +1,8 @@
 //! Sizes in Kubernetes quantity notation, such as `10Gi`, `500M` and `1.5Gi`.
 
+use std::sync::LazyLock;
+
+use regex_lite::Regex;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +24,11 @@ impl Quantity {
     /// # Errors
     /// If the string is malformed, or the size exceeds `i64::MAX` bytes.
     pub fn bytes(&self) -> Result<i64, QuantityError> {
-        parse(&self.0).ok_or_else(|| QuantityError(self.0.clone()))
+        static FORM: LazyLock<Regex> = LazyLock::new(|| Regex::new(PATTERN).expect("it is valid"));
+        match super::units::bytes(&self.0) {
+            Some(bytes) if FORM.is_match(&self.0) => Ok(bytes),
+            _ => Err(QuantityError(self.0.clone())),
+        }
     }
 }
 
@@ -42,38 +49,6 @@ impl JsonSchema for Quantity {
     }
 }
 
-fn parse(text: &str) -> Option<i64> {
-    let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_start);
-    let (integer, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    let is_digits =
-        |s: &str, max: usize| (1..=max).contains(&s.len()) && s.bytes().all(|b| b.is_ascii_digit());
-    if !is_digits(integer, 15) || !is_digits(fraction, 3) {
-        return None;
-    }
-    let factor: i128 = match unit {
-        "" => 1,
-        "Ki" => 1 << 10,
-        "Mi" => 1 << 20,
-        "Gi" => 1 << 30,
-        "Ti" => 1 << 40,
-        "Pi" => 1 << 50,
-        "Ei" => 1 << 60,
-        "k" => 1_000,
-        "M" => 1_000_000,
-        "G" => 1_000_000_000,
-        "T" => 1_000_000_000_000,
-        "P" => 1_000_000_000_000_000,
-        "E" => 1_000_000_000_000_000_000,
-        _ => return None,
-    };
-    // Compute in thousandths, so that three decimal places are exact. 18 digits times 2^60 fit in
-    // 128 bits.
-    let thousandths = format!("{integer}{fraction:0<3}").parse::<i128>().ok()?;
-    let bytes = (thousandths * factor + 999) / 1000;
-    i64::try_from(bytes).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -85,6 +60,7 @@ mod tests {
             ("10", 10),
             ("10Gi", 10 << 30),
             ("1.5Gi", 3 << 29),
+            ("1.1Gi", 1_181_116_007),
             ("500M", 500_000_000),
             ("0.001", 1),
             ("1k", 1000),
