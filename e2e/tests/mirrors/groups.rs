@@ -82,14 +82,6 @@ fn a_group_that_has_not_run_gets_its_denials_and_hidden_settings_are_reported() 
 }
 
 #[test]
-fn verify_names_offsets_that_only_the_copy_has() -> Result<()> {
-    let (source, copy) = start()?;
-    source.run_klamm("group delete shop")?;
-    assert_prints(&copy, "mirror verify m", &["group shop has an offset of orders-0 only here"]);
-    Ok(())
-}
-
-#[test]
 fn offsets_wait_for_the_output_in_another_mirror() -> Result<()> {
     let (source, copy) = start()?;
     source.run_klamm("topic create output -p 1")?;

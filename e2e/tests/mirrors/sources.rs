@@ -46,7 +46,6 @@ fn a_topic_and_a_group_that_the_source_hides_are_named() -> Result<()> {
     );
     copy.run_klamm(&format!("mirror create m {definition}"))?;
     named.iter().try_for_each(|text| wait_for(&copy, "mirror status m", text))?;
-    copy.run_klamm("mirror pause m")?;
     assert_prints(&copy, "mirror verify m", &[&named[..], &["exit code 1"]].concat());
     Ok(())
 }

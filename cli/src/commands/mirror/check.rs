@@ -335,7 +335,7 @@ impl Check {
     }
 
     async fn groups(&mut self) {
-        let groups = inventory::groups(&self.source, &self.selection, |_| true).await;
+        let groups = inventory::groups(&self.source, &self.selection).await;
         self.report.add_problems("groups", groups.gaps);
         for (id, offsets) in groups.offsets {
             let subject = format!("group {id}");

@@ -40,12 +40,7 @@ pub(super) struct Groups {
     pub(super) gaps: Vec<Problem>,
 }
 
-/// Reads the groups for which `is_wanted` holds.
-pub(super) async fn groups(
-    source: &MirrorSource,
-    selection: &Selection,
-    is_wanted: impl Fn(&str) -> bool,
-) -> Groups {
+pub(super) async fn groups(source: &MirrorSource, selection: &Selection) -> Groups {
     let mut listing = source.list_groups().await;
     let mut gaps: Vec<_> = listing
         .errors
@@ -61,7 +56,6 @@ pub(super) async fn groups(
     for id in selection.literal_names(NameKind::Group) {
         listing.groups.entry(id).or_default();
     }
-    listing.groups.retain(|id, _| is_wanted(id));
     let mut offsets = source.read_offsets(&listing.groups).await;
     // The coordinator of a group that has never run may still be loading.
     for (id, _) in listing.groups.iter().filter(|(_, group)| group.coordinator.is_none()) {

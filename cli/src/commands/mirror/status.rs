@@ -20,7 +20,7 @@ const LEADER_GRACE: Duration = Duration::from_secs(60);
 /// How often progress is printed if there is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A mirror that is at most this far behind has caught up.
-pub(super) const CAUGHT_UP_MS: i64 = 3000;
+const CAUGHT_UP_MS: i64 = 3000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArgs {

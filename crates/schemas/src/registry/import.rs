@@ -42,61 +42,6 @@ impl Contents {
         self.versions.iter().filter_map(|(version, _)| version["id"].as_i64()).max()
     }
 
-    /// Describes what `copy` lacks of these contents, or has differently.
-    pub fn differences(&self, copy: &Self) -> Vec<String> {
-        // Registries print a schema with different white space.
-        let compact = |version: &Value| -> Value {
-            let schema = text(&version["schema"]);
-            serde_json::from_str(schema)
-                .unwrap_or_else(|_| schema.split_whitespace().collect::<String>().into())
-        };
-        let copied: BTreeMap<_, _> = copy.versions.iter().map(|it| (key("", &it.0), it)).collect();
-        let mut differences = Vec::new();
-        for (version, is_deleted) in &self.versions {
-            let difference = match copied.get(&key("", version)) {
-                None => "is missing here".to_owned(),
-                Some((here, _)) if here["id"] != version["id"] => {
-                    format!("has id {} here and {} in the source", here["id"], version["id"])
-                }
-                Some((here, _)) if compact(here) != compact(version) => {
-                    "has another schema here".to_owned()
-                }
-                Some((_, is_deleted_here)) if is_deleted_here != is_deleted => {
-                    "is deleted in only one registry".to_owned()
-                }
-                Some(_) => continue,
-            };
-            differences.push(format!("{} {difference}", name(version)));
-        }
-        let known: BTreeSet<_> = self.versions.iter().map(|it| key("", &it.0)).collect();
-        for (version, _) in
-            copy.versions.iter().filter(|it| !it.1 && !known.contains(&key("", &it.0)))
-        {
-            differences.push(format!("{} is only here", name(version)));
-        }
-        for (scope, config) in &self.configs {
-            let here = copy
-                .configs
-                .iter()
-                .find(|(other, _)| other == scope)
-                .map_or(&Value::Null, |it| &it.1);
-            for (key, _) in SETTINGS
-                .into_iter()
-                .filter(|(key, _)| !config[key].is_null() && here[key] != config[key])
-            {
-                differences
-                    .push(format!("{key} is {} here and {} in the source", here[key], config[key]));
-            }
-            if config.is_null() && !here.is_null() && scope.is_some() {
-                differences.push("it has settings only here".to_owned());
-            }
-        }
-        if !self.declared.is_empty() && self.declared != copy.declared {
-            differences.push("another version is declared here".to_owned());
-        }
-        differences
-    }
-
     /// Returns what was added or changed since `earlier`.
     #[must_use]
     pub fn changed_since(&self, earlier: &Self) -> Self {

@@ -1,6 +1,7 @@
-//! `klamm mirror verify`: reads both clusters as a client, and compares everything that matches the mirror.
+//! `klamm mirror verify`: compares the topics and records of both clusters as a client, and prints the
+//! brokers' verdict on the rest.
 
-mod metadata;
+mod findings;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +19,8 @@ use crate::session::Session;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Every offset that both clusters have is compared, with its record or transaction marker, and in a \
-                        compacted topic the last value of each key. Until the promotion, so are settings, groups, ACLs and \
-                        schemas. Anything that cannot be read counts as a difference."
+                        compacted topic the last value of each key. While the mirror runs, the brokers compare settings, groups, \
+                        ACLs and schemas, and this command prints what they report. Anything that cannot be read counts as a difference."
 )]
 pub(crate) struct VerifyArgs {
     #[command(flatten)]
@@ -145,15 +146,23 @@ pub(super) async fn run(args: &VerifyArgs, session: &Session) -> Result<(), Fail
         state: state_of(&mirror)?,
         spec,
     };
-    let findings = Box::pin(verification.compare_metadata()).await?;
+    let findings = Box::pin(verification.settled_findings()).await?;
     let mut outcomes: BTreeMap<String, Outcome> = Box::pin(verification.compare_records()).await?;
     let has_other_differences = !findings.differences.is_empty();
-    for difference in findings.differences.into_values() {
-        outcomes.entry(difference.topic).or_default().differences.push(difference.text);
+    for difference in findings.differences {
+        outcomes
+            .entry(difference.topic.unwrap_or_default())
+            .or_default()
+            .differences
+            .push(difference.text);
     }
     findings.warnings.iter().for_each(|warning| output::warning(printable(warning)));
     if verification.state.is_promoted() {
         output::note("only topics and records are compared after a promotion");
+    } else if !verification.state.is_copying() {
+        output::warning(
+            "settings, groups, ACLs and schemas are compared only while the mirror runs",
+        );
     }
     let mut outcomes: Vec<_> =
         outcomes.into_iter().map(|(topic, outcome)| Outcome { topic, ..outcome }).collect();

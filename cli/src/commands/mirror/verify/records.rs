@@ -113,7 +113,7 @@ impl Outcome {
 }
 
 impl Verification<'_> {
-    /// Covers the partitions that both clusters have. The others are differences of the metadata.
+    /// Covers the partitions that both clusters have. The others are among the findings.
     pub(super) async fn compare_records(&self) -> Result<BTreeMap<String, Outcome>, Failure> {
         let (mirror, topics) = self.read_topics().await?;
         let names: Vec<String> = mirror.topics.iter().map(|topic| topic.name.to_string()).collect();
