@@ -45,15 +45,11 @@ pub(crate) fn bytes(path: &Path, limit: u64) -> Result<Vec<u8>, String> {
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark.
 pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, String> {
-    let (encoding, bom_len) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
-    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[bom_len..]) {
-        Some(text) if !text.contains('\0') => Ok(text.into_owned()),
-        _ => Err(format!(
-            "{} is not {} text; hint: save it as UTF-8",
-            path.display(),
-            encoding.name()
-        )),
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if is_malformed || text.contains('\0') {
+        return Err(not_text(path, encoding));
     }
+    Ok(text.into_owned())
 }
 
 /// Reads a text file.
@@ -61,15 +57,22 @@ pub(crate) fn text(path: &Path) -> Result<String, String> {
     decode(path, &bytes(path, TEXT_BYTES_MAX)?)
 }
 
-/// Reads a Java properties file, which may also be in ISO 8859-1.
+/// Like [`text`], but the encoding of comments does not matter. Java writes them in ISO 8859-1.
 pub(crate) fn properties(path: &Path) -> Result<String, String> {
     let bytes = bytes(path, TEXT_BYTES_MAX)?;
-    match decode(path, &bytes) {
-        Err(_) if !bytes.contains(&0) && Encoding::for_bom(&bytes).is_none() => {
-            Ok(bytes.into_iter().map(char::from).collect())
-        }
-        decoded => decoded,
+    let (text, encoding, _) = UTF_8.decode(&bytes);
+    let is_malformed = |line: &str| {
+        !line.trim_start().starts_with(['#', '!'])
+            && line.contains(['\0', char::REPLACEMENT_CHARACTER])
+    };
+    if text.split(['\r', '\n']).any(is_malformed) {
+        return Err(not_text(path, encoding));
     }
+    Ok(text.into_owned())
+}
+
+fn not_text(path: &Path, encoding: &'static Encoding) -> String {
+    format!("{} is not {} text; hint: save it as UTF-8", path.display(), encoding.name())
 }
 
 #[cfg(test)]
@@ -93,8 +96,10 @@ mod tests {
             b"\xfe\xff\0a\0\xe4",
         ] {
             assert_eq!(read(text, content).unwrap(), "aä");
+            assert_eq!(read(properties, content).unwrap(), "aä");
         }
-        assert_eq!(read(properties, b"a\xe4").unwrap(), "aä");
+        assert!(read(properties, b"# M\xe4rz\na=1").unwrap().ends_with("\na=1"));
+        assert!(read(properties, b"#\ra=\xe4").unwrap_err().contains("is not UTF-8"));
         assert!(read(text, b"a\xe4").unwrap_err().contains("is not UTF-8"));
         assert!(read(properties, b"a\0=\0").unwrap_err().contains("is not UTF-8"));
     }

@@ -174,7 +174,7 @@ mod tests {
             (&format!("[&a {key}, *a]"), json!([key, key])),
         ];
         for (yaml, value) in cases {
-            for prefix in ["", "\u{feff}", "# é\r\n---\r\n"] {
+            for prefix in ["", "# é\r\n---\r\n"] {
                 let values = yaml_values(&format!("{prefix}é: {yaml}\n"), Options::default());
                 assert_eq!(values.unwrap(), [json!({ "é": value })], "{yaml}");
             }

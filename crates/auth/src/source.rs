@@ -70,10 +70,6 @@ fn read_file(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, Error> {
 
 fn decode(bytes: &[u8], path: &str, store: Store<'_>) -> Result<String, Error> {
     let path = format!("'{}'", path.replace('\'', r"'\''"));
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        Ok(String::from_utf16_lossy(&units))
-    };
     let (format, command) = match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => (
             "a JKS or JCEKS keystore",
@@ -87,11 +83,7 @@ fn decode(bytes: &[u8], path: &str, store: Store<'_>) -> Result<String, Error> {
         [0x30, 0x82, _, _, 0x30, ..] => {
             ("a DER certificate", format!("openssl x509 -inform DER -in {path} -out store.pem"))
         }
-        [0xff, 0xfe, rest @ ..] => return utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => return utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => {
-            return Ok(String::from_utf8_lossy(text).into_owned());
-        }
+        _ => return Ok(encoding_rs::UTF_8.decode(bytes).0.into_owned()),
     };
     Err(Error::new(format!(
         "the file is {format}, but only PEM and PKCS #12 are supported; hint: convert it with `{command}`"

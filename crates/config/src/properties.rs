@@ -18,7 +18,7 @@ use crate::error::ConfigError;
 /// Parses properties. If a key appears twice, its last value wins, as in Java.
 pub fn parse(text: &str) -> Result<Properties, ConfigError> {
     let mut properties = Properties::new();
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = text.replace("\r\n", "\n");
     let mut lines = text.split(['\n', '\r']).enumerate();
     while let Some((index, line)) = lines.next() {
         let line = line.trim_start();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_and_any_line_ending_are_accepted() {
-        assert_eq!(parse("\u{feff}a=1\r# comment\rb=2,\\\r 3\r\nc=4"), parse("a=1\nb=2,3\nc=4"));
+    fn any_line_ending_is_accepted() {
+        assert_eq!(parse("a=1\r# comment\rb=2,\\\r 3\r\nc=4"), parse("a=1\nb=2,3\nc=4"));
     }
 }

@@ -74,7 +74,6 @@ impl Schema {
     }
 
     fn build(format: Format, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self> {
-        let text = text.trim_start_matches('\u{feff}');
         ensure!(!text.trim().is_empty(), "the schema is empty");
         check_size(text, dependencies)?;
         let (plan, descriptor, [text, canonical, normalized]) = match format {

@@ -68,10 +68,8 @@ impl Source {
             chunk = self.unpack(chunk)?;
         }
         let is_end = chunk.is_empty();
-        if let Some(bom_policy) =
-            self.bom_policy.take().filter(|bom_policy| *bom_policy != BomPolicy::Keep)
-        {
-            self.detect_encoding(&mut chunk, bom_policy)?;
+        if let Some(bom_policy @ (BomPolicy::Decode | BomPolicy::Warn)) = self.bom_policy.take() {
+            self.read_bom(&mut chunk, bom_policy)?;
         }
         if let Some(decoder) = &mut self.decoder {
             let capacity = decoder.max_utf8_buffer_length(chunk.len()).expect("a chunk is small");
@@ -114,7 +112,8 @@ impl Source {
         Ok(chunk)
     }
 
-    fn detect_encoding(&mut self, chunk: &mut Vec<u8>, bom_policy: BomPolicy) -> io::Result<()> {
+    /// Records are bytes, so only a mark makes this convert them.
+    fn read_bom(&mut self, chunk: &mut Vec<u8>, bom_policy: BomPolicy) -> io::Result<()> {
         // A pipe may deliver the byte-order mark in pieces.
         if matches!(chunk[..], [0xef | 0xfe | 0xff] | [0xef, 0xbb]) {
             self.reader.by_ref().take(2).read_to_end(chunk)?;
@@ -130,14 +129,6 @@ impl Source {
                     warn("converting UTF-16 to UTF-8; --raw sends the bytes unchanged");
                     self.decoder = Some(encoding.new_decoder_without_bom_handling());
                 }
-            }
-            None if bom_policy == BomPolicy::Warn => {}
-            None if matches!(
-                chunk[..],
-                [1..=255, 0, 1..=255, 0, ..] | [0, 1..=255, 0, 1..=255, ..]
-            ) =>
-            {
-                warn("this looks like UTF-16 without a byte-order mark; convert it to UTF-8 first");
             }
             None => {}
         }

@@ -76,7 +76,7 @@ impl Splitter {
                 [b'\r'] | [0xef] | [0xef, 0xbb] if !buffer.is_complete => return Ok(false),
                 [b'\r', b'\n', ..] => 2,
                 [b' ' | b'\t' | b'\r' | b'\n' | b',', ..] => 1,
-                // Concatenated files have a byte-order mark at the start of each part.
+                // Files that were concatenated have one each. Decoding removes only the first.
                 _ if buffer.data.starts_with(BYTE_ORDER_MARK) => BYTE_ORDER_MARK.len(),
                 [bracket @ (b'[' | b']'), ..] if self.is_in_array == (bracket == b']') => {
                     self.is_in_array = !self.is_in_array;

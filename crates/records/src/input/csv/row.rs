@@ -71,6 +71,7 @@ pub(super) fn parse(
         return Ok(None);
     }
     let mut cells = Vec::new();
+    // In files that were concatenated, this precedes a repeated header. Decoding removes only the first.
     let mut rest = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
     loop {
         let padded = if delimiter == b' ' { rest } else { skip_spaces(rest) };
