@@ -20,8 +20,6 @@ pub(crate) struct Failure(ErrorReport<Kind>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Failed,
-    /// Kubernetes lacks the CRD of a kind.
-    MissingCrd,
     /// A broker has failed for a reason other than its settings.
     BrokerFailed,
     Usage,
@@ -79,7 +77,7 @@ impl Failure {
 
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self.kind() {
-            Kind::Failed | Kind::MissingCrd | Kind::BrokerFailed => ExitCode::from(1),
+            Kind::Failed | Kind::BrokerFailed => ExitCode::from(1),
             Kind::Usage => ExitCode::from(2),
             Kind::OutputClosed => ExitCode::SUCCESS,
         }

@@ -96,7 +96,6 @@ struct PartitionRate {
     /// The followers in other racks than the leader's.
     remote_followers: BTreeSet<i32>,
     bytes: f64,
-    /// Zero if the leader does not count batches.
     batches: f64,
     uses_bucket: bool,
     /// Whether the leader is in the topic's leader rack, if it has one.
@@ -134,18 +133,17 @@ struct Candidate {
     topic: String,
     bytes_per_second: f64,
     saving_per_month: f64,
-    /// The average size of a batch, if the brokers report it.
-    batch_bytes: Option<f64>,
-    /// Whether the bucket would probably hold back the producers as they are, if that is known.
-    needs_larger_batches: Option<bool>,
+    /// The average size of a batch.
+    batch_bytes: f64,
+    /// Whether the bucket would probably hold back the producers as they are.
+    needs_larger_batches: bool,
 }
 
 impl Candidate {
     fn new(partitions: &[&PartitionRate], saving_per_month: f64) -> Self {
         let bytes_per_second: f64 = partitions.iter().map(|it| it.bytes).sum();
         let batches: f64 = partitions.iter().map(|it| it.batches).sum();
-        let is_known = partitions.iter().all(|it| it.batches > 0.0);
-        let batch_bytes = is_known.then(|| (bytes_per_second / batches).round());
+        let batch_bytes = (bytes_per_second / batches).round();
         let is_too_frequent = partitions.iter().any(|it| {
             it.batches > BATCHES_PER_SECOND_MAX && it.bytes / it.batches < LARGE_BATCH_BYTES
         });
@@ -154,7 +152,7 @@ impl Candidate {
             bytes_per_second,
             saving_per_month,
             batch_bytes,
-            needs_larger_batches: batch_bytes.map(|it| it <= SMALL_BATCH_BYTES || is_too_frequent),
+            needs_larger_batches: batch_bytes <= SMALL_BATCH_BYTES || is_too_frequent,
         }
     }
 }
@@ -171,7 +169,7 @@ pub(crate) async fn run(args: &CostArgs, session: &Session) -> Result<(), Failur
     }
     if !measured.unmeasured_brokers.is_empty() {
         output::warning(format_args!(
-            "the estimate leaves out the brokers {:?}, which are down, too old or did not respond",
+            "the estimate leaves out the brokers {:?}, which are down or did not respond",
             Vec::from_iter(&measured.unmeasured_brokers)
         ));
     }
@@ -387,19 +385,11 @@ fn print(estimate: &Estimate) -> Result<(), Failure> {
         return output::line("\nNo further topic would gain from klamm.replication.path=bucket.");
     }
     for (needs_larger_batches, heading) in [
+        (false, "These topics would gain from klamm.replication.path=bucket, if they all had it:"),
         (
-            Some(false),
-            "These topics would gain from klamm.replication.path=bucket, if they all had it:",
-        ),
-        (
-            Some(true),
+            true,
             "These topics need larger batches before klamm.replication.path=bucket saves anything.\n\
              Give their producers batch.size=1000000 and linger.ms=150 first:",
-        ),
-        (
-            None,
-            "These topics would gain from klamm.replication.path=bucket only with large batches.\n\
-             Not all of their leaders report batch sizes:",
         ),
     ] {
         let candidates = estimate.candidates.iter();
@@ -422,7 +412,7 @@ fn print_candidates(candidates: &[&Candidate]) -> Result<(), Failure> {
         topics.row([
             it.topic.clone(),
             format!("{}/s", output::bytes(it.bytes_per_second as i64)),
-            it.batch_bytes.map_or_else(|| "unknown".to_owned(), |it| output::bytes(it as i64)),
+            output::bytes(it.batch_bytes as i64),
             format!("{:.0}", it.saving_per_month),
         ]);
     }
@@ -494,8 +484,7 @@ mod tests {
             measured.partitions.iter_mut().for_each(|it| it.batches = it.bytes / batch_bytes);
             estimate(&measured, PRICES).candidates[0].needs_larger_batches
         };
-        assert_eq!([16e3, 50e3, 300e3].map(needs_larger), [Some(true), Some(true), Some(false)]);
-        assert_eq!(estimate_at(6e6).candidates[0].needs_larger_batches, None);
+        assert_eq!([16e3, 50e3, 300e3].map(needs_larger), [true, true, false]);
     }
 
     #[test]

@@ -33,7 +33,6 @@ pub(super) fn run(kubectl: &Kubectl, command: &ConnectorCommand) -> Result<(), F
         return Err(Failure::new(format!("{key} has no ready worker")).hint(hint));
     };
     let mut password = None;
-    // An older operator generates none.
     if connect.has_rest_login()
         && let Some(secret) = kubectl
             .get_as::<Secret>(&["secret", &login::secret_name(&connect), "--ignore-not-found"])?

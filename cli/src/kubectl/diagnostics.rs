@@ -142,7 +142,7 @@ fn add_pod_facts(facts: &mut Facts, cluster: &Value, pod: &Pod, page: Option<&Me
 }
 
 fn resource_facts(resource: &Value) -> ResourceFacts {
-    // An older or newer operator may write conditions in another format.
+    // A resource that has not been reconciled has no conditions.
     let conditions: Vec<Condition> =
         serde_json::from_value(resource["status"]["conditions"].clone()).unwrap_or_default();
     ResourceFacts {

@@ -79,10 +79,8 @@ fn replace(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Result<(),
         kubectl.reload(cluster)?;
         // Requests may fail briefly while the broker restarts.
         let current = session::run(describe_broker(&session, id)).unwrap_or_default();
-        Ok(current.filter(has_rejoined).map_or(count, |it| {
-            let lagging = it.lagging.unwrap_or(it.replicas - it.in_sync);
-            u64::try_from(lagging).unwrap_or(0)
-        }))
+        let lagging = current.filter(has_rejoined).and_then(|it| it.lagging);
+        Ok(lagging.map_or(count, |it| u64::try_from(it).unwrap_or(0)))
     })?;
     output::line(format_args!("broker {id} is in sync on its new disk"))
 }

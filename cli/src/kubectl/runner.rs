@@ -13,7 +13,7 @@ use operator::kubernetes::objects::Object;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::failure::{self, Failure};
+use crate::failure::Failure;
 
 /// The flags that select a Cluster.
 #[derive(Debug, clap::Args)]
@@ -174,7 +174,7 @@ impl Kubectl {
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         if stderr.contains("the server doesn't have a resource type") {
             let hint = "the Klamm CRDs are missing; install the klamm-crds chart";
-            return Err(Failure::of_kind(failure::Kind::MissingCrd, stderr).hint(hint));
+            return Err(Failure::new(stderr).hint(hint));
         }
         let hint = "this error comes from kubectl; check your context, namespace and permissions";
         Err(Failure::new(stderr).hint(hint))
@@ -226,10 +226,6 @@ impl Kubectl {
         cluster: &Value,
         kind: Kind,
     ) -> Result<(Vec<Value>, Option<Failure>), Failure> {
-        // An operator that predates Users has no CRD for them, and reports no security status.
-        if kind == Kind::User && cluster["status"]["security"].is_null() {
-            return Ok((Vec::new(), None));
-        }
         if kind == Kind::Schema && cluster["spec"]["schemaRegistry"].is_null() {
             return Ok((Vec::new(), None));
         }
@@ -245,16 +241,7 @@ impl Kubectl {
         let (mut items, partial_failure) =
             match is_shared.then(|| self.get(&[&kind.crd_name(), "--all-namespaces"])) {
                 Some(Ok(all)) => (all, None),
-                other => match self.get(&[&kind.crd_name()]) {
-                    // Nothing in the Cluster tells whether its operator predates these kinds.
-                    Err(failure)
-                        if matches!(kind, Kind::Mirror | Kind::Connect)
-                            && failure.kind() == failure::Kind::MissingCrd =>
-                    {
-                        (Vec::new(), None)
-                    }
-                    items => (items?, other.and_then(Result::err)),
-                },
+                other => (self.get(&[&kind.crd_name()])?, other.and_then(Result::err)),
             };
         let is_run_by = |it: &Value, connect: &Value| {
             let metadata = &connect["metadata"];

@@ -24,7 +24,7 @@ use crate::output;
 
 /// The nodes need not wait until it is safe to stop, and being killed loses no record.
 const GRACE_PERIOD: &str = "--grace-period=10";
-/// How long the operator may take to change the settings. One before 0.4.0 never does.
+/// How long the operator may take to change the settings.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the other nodes wait for the recovered voter to start.
 const HEAD_START: Duration = Duration::from_secs(60);
@@ -145,7 +145,7 @@ fn stop(kubectl: &Kubectl, cluster: &Value, nodes: &[&Node], wait: &Wait) -> Res
     output::note(format_args!("stopping {}", pods.join(", ")));
     set_fence(kubectl, cluster, nodes)?;
     wait_for_settings(kubectl, cluster, &pods, true, &at_most(wait, SETTINGS_TIMEOUT))
-        .map_err(|it| it.hint("this command needs a running operator of version 0.4.0 or later"))?;
+        .map_err(|it| it.hint("this command needs a running operator"))?;
     delete_pods(kubectl, &pods)?;
     wait_for_pods(kubectl, &pods, wait, |pod| pod.is_broker_running() && !pod.is_terminating())
 }

@@ -139,29 +139,18 @@ fn blocked_scale_down_is_cancelled_by_the_next_run() {
 }
 
 #[test]
-fn a_level_is_finalized_and_lowered_again() {
+fn a_new_cluster_is_finalized_and_its_level_cannot_be_lowered() {
     let up = Up::with(ONE_BROKER);
     let level = || json(&up, "cluster features -o json")[0]["finalized"].clone();
     assert_eq!(level(), 12, "a new cluster has the highest level");
     let features = up.ok("cluster features");
     assert!(
-        features.contains("klamm.metadata.version") && features.contains("1 to 12"),
+        features.contains("klamm.metadata.version") && features.contains(" to 12"),
         "{features}"
     );
-    let refused = up.run("cluster finalize --level 1");
-    assert!(refused.code == 1 && refused.err.contains("hint: request a downgrade"), "{refused:?}");
-    let dry_run = up.ok("cluster finalize --level 1 --downgrade --dry-run");
-    assert!(dry_run.contains("would go from level 12 to 1"), "{dry_run}");
-    assert_eq!(level(), 12, "a dry run changes nothing");
-    up.ok("cluster finalize --level 1 --downgrade");
-    assert_eq!(level(), 1);
-    let drain = up.run("cluster drain 1");
-    assert!(
-        drain.code == 1 && drain.err.contains("then run `klamm cluster finalize`"),
-        "{drain:?}"
-    );
-    let finalized = up.ok("cluster finalize");
-    assert!(finalized.contains("went from level 1 to 12"), "{finalized}");
+    assert_eq!(up.run("cluster finalize --level 1").code, 1);
+    assert_eq!(up.run("cluster finalize --level 1 --downgrade").code, 2);
+    assert_eq!(level(), 12);
     assert!(up.ok("cluster finalize").contains("already finalized at level 12"));
     let unknown = up.run("cluster finalize --feature no.such.feature");
     assert!(

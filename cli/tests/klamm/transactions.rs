@@ -64,15 +64,3 @@ fn trailing_marker_does_not_count_as_lag() {
     write(&up, true).unwrap();
     eventually("the next transaction counts", || offset()["lag"] == 3);
 }
-
-#[test]
-fn finalizing_an_upgrade_enables_transactions() {
-    let up = Up::with(ONE_BROKER);
-    up.ok("topic create orders -p 1");
-    let disable = "cluster finalize --feature transaction.version --level 0 --downgrade";
-    up.ok(disable);
-    assert!(write(&up, true).unwrap_err().to_string().contains("klamm cluster finalize"));
-    assert!(up.ok("cluster finalize").contains("transaction.version went from level 0 to 2"));
-    write(&up, true).unwrap();
-    assert!(up.run(disable).err.contains("transactions have been used"));
-}

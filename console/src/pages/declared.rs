@@ -1,7 +1,7 @@
 //! Objects that a resource declares. The operator would revert a change to them, so pages name the resource instead.
 
 use client::admin::protection::{Change, Object, ObjectKind, Ownership};
-use crds::{Kind, Resource};
+use crds::Resource;
 use maud::{Html, html};
 use serde_json::json;
 
@@ -26,19 +26,8 @@ pub(super) async fn owner_notice(
     name: &str,
     may_see_spec: bool,
 ) -> Result<Option<Html>> {
-    if let Some(ownership) = ctx.admin().owner(&Object::new(kind, name)).await? {
-        return Ok(Some(show_owner(ctx, &ownership, may_see_spec)));
-    }
-    // Brokers record owners only once their upgrade is finalized.
-    let declares = |it: &Resource| {
-        matches!(
-            (kind, it.kind()),
-            (ObjectKind::Topic, Kind::Topic)
-                | (ObjectKind::Group, Kind::ConsumerGroup)
-                | (ObjectKind::Subject, Kind::Schema)
-        ) && it.policy().managed_name().as_deref() == Some(name)
-    };
-    Ok(notice(ctx, |it| may_see_spec && declares(it)))
+    let ownership = ctx.admin().owner(&Object::new(kind, name)).await?;
+    Ok(ownership.map(|it| show_owner(ctx, &it, may_see_spec)))
 }
 
 pub(super) fn show_owner(ctx: &Context, ownership: &Ownership, may_see_spec: bool) -> Html {

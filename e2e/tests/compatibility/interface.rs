@@ -23,7 +23,12 @@ use super::{LATEST, features, fixture, http, recorded_checkout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// What `docs/upgrade-notes.md` lists as removed since the latest release, sorted.
-const ANNOUNCED_REMOVALS: &[&str] = &[];
+const ANNOUNCED_REMOVALS: &[&str] = &[
+    "flag klamm cluster finalize --downgrade",
+    "flag klamm cluster finalize --unsafe-downgrade",
+    "flag kubectl-klamm cluster finalize --downgrade",
+    "flag kubectl-klamm cluster finalize --unsafe-downgrade",
+];
 const JSON_COMMANDS: [&str; 28] = [
     "consume t -g g -e",
     "cluster status",

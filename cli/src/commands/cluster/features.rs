@@ -21,7 +21,7 @@ pub(super) struct FeaturesArgs {
 #[command(
     after_help = "Upgrade the brokers one at a time first. You can roll back until the new level \
                   is finalized; after that, brokers that do not support it cannot join. A level \
-                  can be lowered as long as no metadata depends on it."
+                  cannot be lowered."
 )]
 pub(super) struct FinalizeArgs {
     /// Target level [default: the highest that all brokers support]
@@ -30,12 +30,6 @@ pub(super) struct FinalizeArgs {
     /// Feature name [default: all features, or klamm.metadata.version with --level]
     #[arg(long, value_name = "NAME")]
     feature: Option<String>,
-    /// Lower the level if no metadata would be lost
-    #[arg(long, requires = "level")]
-    downgrade: bool,
-    /// Lower the level and discard metadata that the lower level does not support
-    #[arg(long, requires = "level", conflicts_with = "downgrade")]
-    unsafe_downgrade: bool,
     /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
@@ -119,12 +113,7 @@ async fn finalize_feature(
         Failure::new(format!("no level of {feature} is supported by all brokers"))
             .hint("list the supported levels with `klamm cluster features`")
     })?;
-    let upgrade_type = match (args.downgrade, args.unsafe_downgrade) {
-        (true, _) => UpgradeType::SafeDowngrade,
-        (_, true) => UpgradeType::UnsafeDowngrade,
-        (false, false) => UpgradeType::Upgrade,
-    };
-    admin.update_feature(feature, level, upgrade_type, args.dry_run).await?;
+    admin.update_feature(feature, level, UpgradeType::Upgrade, args.dry_run).await?;
     if let Some(warning) = held_back(feature, &description).filter(|_| args.level.is_none()) {
         output::warning(warning);
     }

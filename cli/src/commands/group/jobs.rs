@@ -25,7 +25,7 @@ pub(super) struct JobRow {
 }
 
 pub(super) async fn rows(admin: &Admin, offsets: &Offsets) -> Result<Vec<JobRow>, Failure> {
-    // Brokers that count jobs also have ListTimestamps.
+    // Apache Kafka neither counts jobs nor has ListTimestamps.
     let unfinished = offsets.iter().filter(|(_, it)| it.jobs.is_some() && it.lag > Some(0));
     let times = admin
         .list_timestamps(&unfinished.map(|(partition, it)| (partition.clone(), it.start)).collect())

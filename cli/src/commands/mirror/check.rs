@@ -160,10 +160,7 @@ impl Check {
             self.report.error("source", "it has this cluster's own id");
         }
         if !self.local.supports_mirrors().await? {
-            self.report.error(
-                "this cluster",
-                "it cannot have mirrors; upgrade Klamm and run `klamm cluster finalize`",
-            );
+            self.report.error("this cluster", "it is not Klamm, so it cannot have mirrors");
         }
         if self.listing.metadata.topics.is_empty() {
             self.report.error("source", "no topic matches, or the user may not describe any");

@@ -96,9 +96,8 @@ pub(super) async fn create(args: &CreateArgs, session: &Session) -> Result<(), F
     };
     engine::mirror::check_spec(name, &spec).map_err(Failure::usage)?;
     if !admin.supports_mirrors().await? {
-        return Err(Failure::new("this cluster cannot have mirrors").hint(
-            "upgrade its brokers to this version of Klamm, and run `klamm cluster finalize`",
-        ));
+        return Err(Failure::new("this cluster is not Klamm, so it cannot have mirrors")
+            .hint("connect to the cluster that is to hold the copy"));
     }
     let operation = if args.replace { MirrorOperation::Apply } else { MirrorOperation::Create };
     admin

@@ -123,8 +123,7 @@ pub(super) async fn cut_over(
         },
     };
     let accepted = conditions.accept.iter().copied().collect();
-    let mut spec = MirrorSpec { accepted, ..part.unwrap_or_default() };
-    admin.omit_unknown_hazards(&mut spec).await?;
+    let spec = MirrorSpec { accepted, ..part.unwrap_or_default() };
     change.spec = Some(&spec);
     let attempt = async {
         match admin.alter_mirror(change).await {

@@ -61,16 +61,8 @@ pub(super) async fn reverse(args: &ReverseArgs, session: &Session) -> Result<(),
         )));
     }
     if !source.supports_mirrors().await.map_err(source_failure)? {
-        return Err(Failure::new(
-            "the source is not Klamm, or has not finalized a version with mirrors",
-        )
-        .hint("use `klamm mirror cutover` to move without a way back"));
-    }
-    if (reversed.acls || reversed.follow_log_start)
-        && !(admin.has_mirror_history().await?
-            && source.has_mirror_history().await.map_err(source_failure)?)
-    {
-        return Err(Failure::new("an older version cannot safely reverse a mirror that copies ACLs or follows the log start").hint("upgrade both clusters, and run `klamm cluster finalize` on each"));
+        return Err(Failure::new("the source is not Klamm")
+            .hint("use `klamm mirror cutover` to move without a way back"));
     }
     warn_of_new_topics(&admin, &source, &reversed).await?;
     // A paused mirror changes nothing, and shows that the source accepts the definition.

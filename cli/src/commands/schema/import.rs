@@ -37,10 +37,7 @@ pub(super) async fn run(args: &ImportArgs, session: &Session) -> Result<(), Fail
         return Err(Failure::new(format!("{count} cannot be imported, so nothing was changed"))
             .hint("use --skip-unsupported to import the others"));
     }
-    let reserved = admin.registry("PUT", "/mode?force=true", &mode).await?;
-    if reserved["reservedMaxId"] != mode["reservedMaxId"] && !skipped.is_empty() {
-        output::warning("this broker is too old to reserve the ids of skipped versions");
-    }
+    admin.registry("PUT", "/mode?force=true", &mode).await?;
     let send = async |method: &str, target: &str, body: &Value| {
         admin.registry(method, target, body).await.map_err(|error| error.to_string())
     };

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::{self, Format, Table};
 use crate::session::Session;
 
-const NOT_KEPT: &str = "this cluster keeps no deleted topics; that needs a finalized upgrade, and the Cluster's deletedTopicRetention or klamm.deleted.topic.retention.ms";
+const NOT_KEPT: &str = "this cluster keeps no deleted topics; that needs the Cluster's deletedTopicRetention or klamm.deleted.topic.retention.ms";
 
 pub(super) async fn list(
     admin: &Admin,

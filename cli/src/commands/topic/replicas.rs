@@ -210,9 +210,6 @@ pub(super) async fn elect_leaders(
         Ok(Some(outcome)) => {
             output::line(format_args!("{partition} {verb} a new leader: {outcome}"))
         }
-        _ if args.unclean => output::line(format_args!(
-            "{partition} {verb} a new leader: the first running replica, because a broker is too old to report its log"
-        )),
-        _ => output::line(format_args!("{partition} has a new leader")),
+        _ => output::line(format_args!("{partition} {verb} a new leader")),
     })
 }

@@ -12,28 +12,9 @@ use crate::text::age;
 
 /// A lag that does not shrink is reported from this age on.
 const BEHIND_MS: i64 = 60_000;
-/// From this level on, mirrors remember what a reversal needs.
-const REVERSAL_LEVEL: i16 = 9;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    let findings = facts.mirrors.iter().flat_map(|it| problems(it).chain(state(it)));
-    findings.chain(reversal(facts)).collect()
-}
-
-/// Reports that a failback could be refused, before it is needed.
-fn reversal(facts: &Facts) -> Option<Finding> {
-    let level = facts.features.get("klamm.metadata.version")?.finalized;
-    let mirror = facts.mirrors.first().filter(|_| level < REVERSAL_LEVEL)?;
-    Some(Finding::new(
-        Urgency::Soon,
-        "mirror-not-reversible",
-        format!(
-            "klamm.metadata.version is at level {level}, but reversing mirror {} needs level {REVERSAL_LEVEL} if \
-             it copies ACLs or follows the log start",
-            mirror.name
-        ),
-        "run `klamm cluster finalize` on both clusters before you rely on a failback",
-    ))
+    facts.mirrors.iter().flat_map(|it| problems(it).chain(state(it))).collect()
 }
 
 /// Reports the first problem of each kind.
@@ -135,19 +116,6 @@ mod tests {
         assert!(names("Mirroring", 10 * BEHIND_MS, true, &["GroupRunsHere"]).is_empty());
         assert!(names("Paused", 10 * BEHIND_MS, false, &[]).is_empty());
         assert!(names("CuttingOver", 0, false, &["SourceInUse"]).is_empty());
-    }
-
-    #[test]
-    fn level_that_may_prevent_a_failback_is_reported() {
-        for (finalized, mirrors, count) in [(8, 2, 1), (9, 1, 0), (8, 0, 0)] {
-            let levels = crate::facts::LevelFacts { finalized, ..Default::default() };
-            let facts = Facts {
-                features: [("klamm.metadata.version".to_owned(), levels)].into(),
-                mirrors: vec![MirrorFacts::default(); mirrors],
-                ..Facts::default()
-            };
-            assert_eq!(find(&facts).len(), count, "level {finalized}, {mirrors} mirrors");
-        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A position in the partitions of one topic, as text: `TOPIC_ID~PARTITION-OFFSET~…`.
 //!
 //! It is all the state of a read, so any replica of the console can continue it. A partition that
-//! appears twice has its leader epoch first. Version 0.2.0 keeps the last entry, and so reads these cursors too.
+//! appears twice has its leader epoch first.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -55,7 +55,7 @@ impl Destination {
         let mut settings =
             match admin.describe_configs(&ConfigResource::Topic(name.into()), false).await {
                 Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-                    // These have the cleanup policy, unless the brokers are older than 0.4.0.
+                    // Klamm shows the cleanup policy to whoever may describe the topic. Kafka does not.
                     admin.encoding_settings(name).await.unwrap_or_default()
                 }
                 settings => settings?,

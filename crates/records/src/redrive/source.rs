@@ -127,7 +127,7 @@ impl Source {
             |index: &i32| receipt.infer(*index, topic.id, &self.lineage) == Presence::Doubtful;
         if self.lineage.lost_from.is_empty() {
             if !uncompared.is_empty() && !is_expired {
-                failure.get_or_insert_with(|| Error::new(ProblemKind::Unreadable, "not all of them can be read, and the topic's past losses are not known without DescribeConfigs on Klamm 0.3.0 or later"));
+                failure.get_or_insert_with(|| Error::new(ProblemKind::Unreadable, "not all of them can be read, and the topic's past losses are not known without DescribeConfigs on Klamm"));
             }
         } else if uncompared.iter().any(is_doubtful) {
             return Ok(Presence::Doubtful);

@@ -126,10 +126,6 @@ impl Verification<'_> {
         topics
             .listing
             .retain(|name| mirrored.contains(name) || !mirror.moved_topics.contains(&name.into()));
-        // Older brokers do not set this.
-        for topic in &mut mirror.topics {
-            topic.is_promoted |= self.state.is_promoted();
-        }
         Ok((mirror, topics))
     }
 }
