@@ -95,7 +95,7 @@ fn to_span_data(span: Span, clock_origin: SystemTime) -> SpanData {
         KeyValue::new("klamm.waited_ms", outcome.wait_time.as_secs_f64() * 1000.0),
     ];
     attributes.extend(outcome.error.map(|code| KeyValue::new("error.type", code.name())));
-    let failure = outcome.error.filter(|_| outcome.is_failed);
+    let failure = if outcome.is_failed { outcome.error } else { None };
     let (trace_id, span_id) = (trace.trace_id.into(), trace.span_id.into());
     let start_time = clock_origin + span.started_at;
     SpanData {

@@ -67,7 +67,10 @@ impl Connection {
     }
 
     fn adapt_command(&self, command: &str) -> Option<String> {
-        let arguments = command.strip_prefix("klamm ").filter(|_| !self.flags.is_empty())?;
+        if self.flags.is_empty() {
+            return None;
+        }
+        let arguments = command.strip_prefix("klamm ")?;
         let (options, operands) =
             arguments.split_at(arguments.find(" -- ").unwrap_or(arguments.len()));
         let selects_cluster = |word: &str| {
@@ -87,7 +90,7 @@ impl Connection {
         while let Some(inner) = words.next().and_then(|word| leaf.find_subcommand(word)) {
             leaf = inner;
         }
-        // A mention of a group of commands is not one to paste.
+        // A group of commands, such as `klamm topic`, cannot be run, so it gets no flags.
         let connects = !leaf.is_subcommand_required_set()
             && leaf.get_arguments().any(|it| it.get_id() == "bootstrap");
         connects.then(|| format!("klamm {options}{}{operands}", self.flags))

@@ -13,7 +13,10 @@ pub(crate) const STDIN: &str = "-";
 
 /// The length of `path` if it is a regular file. Anything else can be read only once.
 pub(crate) fn length(path: &Path) -> Option<u64> {
-    let metadata = path.metadata().ok().filter(|_| path != STDIN)?;
+    if path == STDIN {
+        return None;
+    }
+    let metadata = path.metadata().ok()?;
     metadata.is_file().then_some(metadata.len())
 }
 

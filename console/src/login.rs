@@ -51,8 +51,10 @@ pub(crate) async fn authenticate(console: &Console, request: &Request) -> Result
             .log_in(secret, Credentials::Token(value.trim().to_owned()), request.peer, lifetime)
             .await;
     }
-    let decoded =
-        BASE64_STANDARD.decode(value.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"));
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return Err(malformed());
+    }
+    let decoded = BASE64_STANDARD.decode(value.trim()).ok();
     let decoded = decoded.and_then(|it| String::from_utf8(it).ok()).ok_or_else(malformed)?;
     let (user, password) = decoded.split_once(':').ok_or_else(malformed)?;
     let credentials =
@@ -178,7 +180,8 @@ pub(crate) async fn log_out(console: &Console, request: &Request) -> Response {
         .inspect(|it| it.end());
     let tokens = session.as_ref().and_then(|it| it.tokens.take());
     // The provider's session can outlast the console's.
-    if let Some(provider) = console.oidc.as_ref().filter(|_| tokens.is_some() || session.is_none())
+    if let Some(provider) = &console.oidc
+        && (tokens.is_some() || session.is_none())
     {
         let page = |content| http::html(StatusCode::OK, pages::bare("Logging out", &content));
         match provider.logout_url(&console.world, tokens.as_ref()).await {

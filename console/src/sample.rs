@@ -107,8 +107,9 @@ impl Samples {
             .iter()
             .min_by_key(|(_, it)| it.back().map(|(at, _)| *at))
             .map(|(id, _)| id.clone());
-        if let Some(oldest) =
-            oldest.filter(|_| groups.len() >= GROUP_HISTORIES_MAX && !groups.contains_key(id))
+        if let Some(oldest) = oldest
+            && groups.len() >= GROUP_HISTORIES_MAX
+            && !groups.contains_key(id)
         {
             groups.remove(&oldest);
         }

@@ -102,7 +102,8 @@ async fn serve_connection(
         let started_at = clock.tick();
         active_at.set(started_at);
         let is_api = routes::is_api(http::route(request.uri().path()));
-        let origin = source::invited_origin(&console.options, request.headers()).filter(|_| is_api);
+        let origin =
+            if is_api { source::invited_origin(&console.options, request.headers()) } else { None };
         let result = clock
             .timeout(
                 REQUEST_TIMEOUT,
@@ -141,7 +142,7 @@ async fn serve_connection(
     let timed_out = async {
         while clock.tick() < active_at.get() + timeout() {
             clock.sleep(STALL_TIMEOUT / 3).await;
-            // The connection goes first, in case this thread was the one that stalled.
+            // Let the connection run before the next check: this thread may have stalled, not the client.
             tokio::task::yield_now().await;
         }
     };

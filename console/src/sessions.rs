@@ -173,11 +173,11 @@ impl Sessions {
             connection.send_with_version(&SaslHandshakeRequest::default(), 1, REQUEST_TIMEOUT).await
         };
         let response = probe.await.map_err(Problem::unavailable)?;
-        let offered = response
-            .mechanisms
-            .iter()
-            .filter(|_| response.error_code == ErrorCode::UnsupportedSaslMechanism.number());
-        let mechanisms: Vec<_> = offered.filter_map(|it| Mechanism::parse(it).ok()).collect();
+        let mut mechanisms = Vec::new();
+        if response.error_code == ErrorCode::UnsupportedSaslMechanism.number() {
+            mechanisms
+                .extend(response.mechanisms.iter().filter_map(|it| Mechanism::parse(it).ok()));
+        }
         self.probe.replace(Some((target, mechanisms.clone(), now)));
         Ok(mechanisms)
     }
@@ -258,13 +258,11 @@ impl Sessions {
                 SESSIONS_MAX / 2
             )));
         }
-        let oldest = idle()
-            .min_by_key(|(_, it)| it.used_at.get())
-            .filter(|_| idle().count() >= SESSIONS_PER_USER);
-        if let Some(ended) =
-            oldest.map(|(key, _)| key.clone()).and_then(|key| sessions.remove(&key))
-        {
-            ended.end();
+        if idle().count() >= SESSIONS_PER_USER {
+            let oldest = idle().min_by_key(|(_, it)| it.used_at.get()).map(|(key, _)| key.clone());
+            if let Some(ended) = oldest.and_then(|key| sessions.remove(&key)) {
+                ended.end();
+            }
         }
         if sessions.len() >= SESSIONS_MAX {
             return Err(Problem::too_many(format_args!("the console has {SESSIONS_MAX} sessions")));

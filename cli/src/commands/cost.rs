@@ -327,7 +327,7 @@ fn estimate(measured: &Measured, prices: Prices) -> Estimate {
             }
             let (of_topic, topic_saving) = by_topic.entry(&partition.topic).or_default();
             of_topic.push(*partition);
-            // A broker for which it does not pay replicates directly.
+            // A broker replicates directly if the bucket would not save it money.
             *topic_saving += saving.max(0.0);
         }
     }

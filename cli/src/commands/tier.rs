@@ -188,7 +188,7 @@ async fn verify(args: &VerifyArgs, session: &Session) -> Result<(), Failure> {
     if unfinished > 0 {
         return Err(Failure::new(format!("partitions that were not verified: {unfinished}")));
     }
-    // Whoever names topics asks about those, and the problem may be another's.
+    // If topics were named, do not fail: the restore may fail because of a different topic.
     if names.is_empty() { require_restorable(&restore) } else { Ok(()) }
 }
 

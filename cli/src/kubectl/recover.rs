@@ -46,9 +46,11 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RecoverArgs) -> Res
         return Err(Failure::new("ephemeral storage cannot be recovered")
             .hint("delete the Cluster and create it again"));
     }
-    match args.broker.filter(|_| !args.from_snapshot) {
-        Some(broker) => recover_lost_majority(kubectl, cluster, broker, args)?,
-        None => snapshots::recover(kubectl, cluster, args)?,
+    match args.broker {
+        Some(broker) if !args.from_snapshot => {
+            recover_lost_majority(kubectl, cluster, broker, args)?;
+        }
+        _ => snapshots::recover(kubectl, cluster, args)?,
     }
     if !args.wait.is_wanted {
         return output::advice(

@@ -34,7 +34,6 @@ pub(super) struct BrokerInstance {
 }
 
 impl BrokerInstance {
-    /// Starts a broker.
     pub(super) async fn start(world: &World, settings: Settings) -> Result<Self, StartError> {
         let world = world.clone();
         let (started_tx, started_rx) = oneshot::channel();

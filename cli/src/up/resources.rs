@@ -143,7 +143,9 @@ impl Resources {
     pub(super) fn release(&mut self, key: &Key) {
         self.is_changed = true;
         self.undeclared_clusters.remove(key);
-        if let Some(resource) = self.managed.remove(key).filter(|_| !self.generated.remove(key)) {
+        let Some(resource) = self.managed.remove(key) else { return };
+        let was_generated = self.generated.remove(key);
+        if !was_generated {
             self.deleted.insert(key.clone(), resource);
         }
     }

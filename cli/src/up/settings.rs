@@ -107,13 +107,11 @@ impl CommandLine {
         let is_second = is_registry_optional && listen.1 != DEFAULT_CLIENT_PORT;
         let default_registry = if is_second { "127.0.0.1:0" } else { DEFAULT_REGISTRY };
         let has_registry_port = args.schema_registry.as_deref() != Some("off");
-        let registry = split(
-            "--schema-registry",
-            args.schema_registry
-                .as_deref()
-                .filter(|_| has_registry_port)
-                .unwrap_or(default_registry),
-        )?;
+        let registry = match &args.schema_registry {
+            Some(address) if has_registry_port => address,
+            _ => default_registry,
+        };
+        let registry = split("--schema-registry", registry)?;
         let set = args.set.iter().map(|it| match crate::options::setting(it) {
             Ok((key, value)) => format!("{key}={value}"),
             // The broker's own error names the setting.

@@ -47,7 +47,10 @@ pub(crate) async fn read(ctx: &Context, topic: &str) -> Result<Response> {
     }
     let outage = reader.outage();
     let is_at_end = !reader.can_continue() && outage.is_none();
-    if let Some(problem) = outage.filter(|_| step.records.is_empty() && !reader.can_continue()) {
+    if let Some(problem) = outage
+        && step.records.is_empty()
+        && !reader.can_continue()
+    {
         return Err(problem.into());
     }
     let gaps = if step.gaps.is_empty() {

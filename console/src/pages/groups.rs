@@ -60,7 +60,8 @@ pub(crate) async fn list(ctx: &Context) -> Result<Page> {
     let facts = ctx.session.samples.current(ctx.admin()).await?;
     let offsets = |row: &rows::GroupRow| &facts.groups[&row.name].offsets;
     let lag = |row: &rows::GroupRow| {
-        lag(&facts, offsets(row)).filter(|_| !offsets(row).is_empty() || row.uncommitted > 0)
+        let reads_nothing = offsets(row).is_empty() && row.uncommitted <= 0;
+        if reads_nothing { None } else { lag(&facts, offsets(row)) }
     };
     let mut listed = rows::groups(&facts);
     listed.retain(|row| {

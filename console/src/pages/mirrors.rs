@@ -73,7 +73,8 @@ fn show(ctx: &Context, mirror: &DescribedMirror) -> Html {
         section.card.stack {
             div.status {
                 h2 { (&*mirror.name) " " (badge(if state.is_some_and(MirrorState::is_copying) { "good" } else { "plain" }, &mirror.state)) }
-                @match state.filter(|_| mirror.owner.is_none()) {
+                @match state {
+                    _ if mirror.owner.is_some() => {},
                     Some(MirrorState::Mirroring) => (change("Pause", MirrorState::Paused)),
                     Some(MirrorState::Paused) => (change("Resume", MirrorState::Mirroring)),
                     _ => {},

@@ -34,7 +34,7 @@ fn inherited(entry: &ConfigEntry, level: Option<ConfigSource>) -> String {
         Some(it) => {
             format!("the default, {} ({})", units::show_setting(&it.name, &it.value), it.name)
         }
-        // Brokers list no synonym that has another unit.
+        // This default comes from a setting in hours, and brokers omit synonyms with another unit.
         None if ["retention.ms", "log.retention.ms"].contains(&&*entry.name) => {
             "the default (log.retention.hours, which is 7 d unless the brokers set it)".to_owned()
         }
@@ -48,7 +48,7 @@ pub(super) fn list(ctx: &Context, entries: &[&ConfigEntry], editor: Option<Edito
         td { code title=[&entry.value] { (shown_value(entry)) } }
         td.muted { @if entry.is_mirrored { "mirror" } @else { (entry.source) } }
         td.number {
-            @if let Some((action, identity)) = editor.filter(|_| !entry.is_read_only && !entry.is_sensitive) {
+            @if let Some((action, identity)) = editor && !entry.is_read_only && !entry.is_sensitive {
                 (action_button(ctx, "Edit", "small", action, &[identity, ("edit", &entry.name)]))
             }
         }

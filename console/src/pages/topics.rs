@@ -273,7 +273,9 @@ pub(crate) async fn create(ctx: &Context) -> Result<Outcome> {
 pub(crate) async fn empty_topic(ctx: &Context) -> Result<Outcome> {
     let (name, admin) = (ctx.request.required("name")?, ctx.admin());
     declared::check(ctx, ObjectKind::Topic, name, Change::Trim).await?;
-    if let Some(end) = ctx.request.parse_with("end", Cursor::parse)?.filter(|_| is_confirmed(ctx)) {
+    if let Some(end) = ctx.request.parse_with("end", Cursor::parse)?
+        && is_confirmed(ctx)
+    {
         end.check(name, &find_topic(admin, name).await?)?;
         return match admin.delete_records(&end.positions(name)).await {
             Err(error) if error.code() == Some(wire::ErrorCode::PolicyViolation) => {

@@ -57,8 +57,10 @@ pub(super) fn time(ms: i64) -> Html {
 }
 
 pub(super) fn utc(ms: i64) -> String {
-    let timestamp = jiff::Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0);
-    timestamp.map_or(ms.to_string(), |it| it.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
+    match jiff::Timestamp::from_millisecond(ms) {
+        Ok(time) if ms >= 0 => time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string(),
+        _ => ms.to_string(),
+    }
 }
 
 /// Shortens text to `length` characters.

@@ -55,7 +55,6 @@ pub struct Plan {
     pub in_flight: usize,
     /// The size of a value, at least [`payload::HEADER_BYTES`].
     pub record_bytes: usize,
-    /// Records in a batch.
     pub batch_records: u64,
     /// Consecutive batches for the same partition, as with a sticky partitioner.
     pub sticky_batches: u64,

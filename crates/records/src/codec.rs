@@ -19,9 +19,7 @@ const MAX_CACHED_TOPICS: usize = 1000;
 /// The part of a record that a schema describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The key.
     Key,
-    /// The value.
     Value,
 }
 
@@ -99,7 +97,6 @@ pub enum SchemaChoice {
 
 /// A schema that is not registered. Its records have no schema id.
 pub struct LocalSchema {
-    /// The schema.
     pub schema: Schema,
     /// The Protobuf message, unless it is the first.
     pub message: Option<String>,
@@ -254,7 +251,9 @@ impl Encoder {
     /// Encodes the parts that have a schema.
     pub fn encode(&self, record: &mut ProducerRecord) -> Result<(), Error> {
         for (part, data) in Part::ALL.into_iter().zip([&mut record.key, &mut record.value]) {
-            if let Some(data) = data.as_mut().filter(|_| self.encodes(part)) {
+            if let Some(data) = data.as_mut()
+                && self.encodes(part)
+            {
                 *data = self.encode_part(part, data)?;
                 // A header that was copied from another record would override the new prefix.
                 record.headers.retain(|(name, _)| name != part.header());

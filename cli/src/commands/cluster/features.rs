@@ -114,7 +114,9 @@ async fn finalize_feature(
             .hint("list the supported levels with `klamm cluster features`")
     })?;
     admin.update_feature(feature, level, UpgradeType::Upgrade, args.dry_run).await?;
-    if let Some(warning) = held_back(feature, &description).filter(|_| args.level.is_none()) {
+    if let Some(warning) = held_back(feature, &description)
+        && args.level.is_none()
+    {
         output::warning(warning);
     }
     let from = description.finalized;

@@ -169,9 +169,12 @@ impl Printer {
             progress.finish_and_clear();
             output::note(format_args!("{} records", self.printed));
         }
-        let mut unseen = Vec::from_iter(
-            self.unseen_fields.unwrap_or_default().into_keys().filter(|_| self.unsure == 0),
-        );
+        let mut unseen = Vec::new();
+        if self.unsure == 0
+            && let Some(fields) = self.unseen_fields
+        {
+            unseen.extend(fields.into_keys());
+        }
         if let (Style::Csv(columns), 1..) = (self.style, self.printed) {
             let empty = columns.into_iter().filter(|(_, has_value)| !has_value);
             unseen

@@ -134,7 +134,7 @@ pub(super) async fn lag_rows(
         let is_known = !offline.contains(&partition);
         let row = LagRow::new(partition, committed.start, end);
         let lag = if is_caught_up { Some(0) } else { committed.lag.or(row.lag) };
-        LagRow { lag: lag.filter(|_| is_known), ..row }
+        LagRow { lag: if is_known { lag } else { None }, ..row }
     };
     Ok(committed.into_iter().map(row).collect())
 }

@@ -78,8 +78,8 @@ pub(super) fn convert(source: &Source, pools: &[&Source], name: &str) -> Result<
         converted[0]["roles"] = json!("Combined");
         pools[0].spec().at("roles").note("also a controller, because Klamm has no ZooKeeper");
     }
-    for listener in kafka.at("listeners").children().iter().filter(|_| pools.len() > 1) {
-        if listener.at("configuration.brokers").value.is_array() {
+    for listener in kafka.at("listeners").children() {
+        if pools.len() > 1 && listener.at("configuration.brokers").value.is_array() {
             listener
                 .at("configuration.brokers.broker")
                 .note("check the ids: pools now start at 0, 100, 200");

@@ -34,7 +34,7 @@ impl Source {
 
     pub(super) fn strimzi_kind(&self) -> Option<&str> {
         let is_strimzi = self.object["apiVersion"].as_str()?.starts_with("kafka.strimzi.io/");
-        self.object["kind"].as_str().filter(|_| is_strimzi)
+        if is_strimzi { self.object["kind"].as_str() } else { None }
     }
 
     pub(super) fn name(&self) -> &str {

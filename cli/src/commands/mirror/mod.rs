@@ -170,8 +170,8 @@ async fn delete(Target { name }: &Target, session: &Session) -> Result<(), Failu
     let admin = session.admin()?;
     let mirror = describe(&admin, name, false).await?;
     admin.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await?;
-    if let Some(owner) =
-        mirror.owner.as_deref().filter(|_| mirror.state != MirrorState::Detached.name())
+    if let Some(owner) = mirror.owner.as_deref()
+        && mirror.state != MirrorState::Detached.name()
     {
         output::warning(output::printable(&format!(
             "{owner} creates the mirror again if it still exists"

@@ -112,7 +112,7 @@ pub(super) async fn cut_over(
     let before = describe(admin, name, false).await?;
     let is_done = if part.is_some() { is_part_done } else { is_promoted };
     if part.is_some() && !before.is_cutting_over_part {
-        // The same patterns may match more than they did the last time.
+        // Clear the previous partial cut-over: the same patterns may match more topics now.
         admin.alter_mirror(MirrorChange::new(name, MirrorOperation::CutOverPart)).await?;
     }
     let mut change = match part {
@@ -221,7 +221,7 @@ async fn watch(
         let mirror = describe(admin, name, false).await?;
         let now = clock.tick();
         if is_done(&mirror) {
-            // The promotion clears most of them.
+            // The promotion clears most notices, so print those from just before it.
             status::warn_of_notices(last_pending.as_ref().unwrap_or(&mirror));
             return Ok(());
         }
@@ -236,7 +236,7 @@ async fn watch(
             check_hazards(&mirror)?;
             let is_final =
                 |it| matches!(it, ProblemReason::SourceInUse | ProblemReason::PartitionStopped);
-            let lasting = fault.filter(|_| now >= healthy_at + PROBLEM_GRACE);
+            let lasting = if now >= healthy_at + PROBLEM_GRACE { fault } else { None };
             if let Some(problem) = find_problem(&mirror, is_final).or(lasting) {
                 return Err(Failure::new(problem));
             }
@@ -302,7 +302,7 @@ fn preview_loss(mirror: &DescribedMirror) -> String {
     for problem in mirror.problems.iter().filter(|problem| {
         !ProblemReason::parse(&problem.reason).is_some_and(ProblemReason::is_wait)
     }) {
-        // The hints of hazards are for a cut-over, and need the source.
+        // A hazard's hint is left out: it describes a step in the source, which may be down.
         let is_hazard = ProblemReason::parse_hazard(&problem.reason).is_some();
         let report = ErrorReport::parse(&problem.message);
         let message: &str = if is_hazard { &report.message } else { &problem.message };
@@ -362,8 +362,8 @@ pub(super) async fn failover(args: &FailoverArgs, session: &Session) -> Result<(
             false => error.into(),
         }
     })?;
-    if let Some(owner) =
-        mirror.owner.as_deref().filter(|_| mirror.state != MirrorState::Detached.name())
+    if let Some(owner) = mirror.owner.as_deref()
+        && mirror.state != MirrorState::Detached.name()
     {
         output::note(output::printable(&format!("also set spec.state of {owner} to FailedOver")));
     }

@@ -351,11 +351,12 @@ pub(super) async fn wait_until_caught_up(admin: &Admin, name: &str) -> Result<()
                 mirror.state
             )));
         }
-        let unreported =
-            || unreported_topic(&mirror).filter(|_| clock.tick() >= started + LEADER_GRACE);
-        match find_problem(&mirror, |it| !it.is_wait() && it != ProblemReason::LateWrites)
-            .or_else(unreported)
-        {
+        let mut problem =
+            find_problem(&mirror, |it| !it.is_wait() && it != ProblemReason::LateWrites);
+        if problem.is_none() && clock.tick() >= started + LEADER_GRACE {
+            problem = unreported_topic(&mirror);
+        }
+        match problem {
             Some(problem) if clock.tick() >= healthy_at + PROBLEM_GRACE => {
                 return Err(Failure::new(problem));
             }

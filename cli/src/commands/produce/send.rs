@@ -58,7 +58,9 @@ impl<'a> Sender<'a> {
 
     /// Reads the sources to their end, or to the first record that fails.
     pub(super) async fn send_all(&mut self, world: &World) -> Result<(), Failure> {
-        if let Some(key) = self.args.key.as_ref().filter(|_| self.args.tombstone) {
+        if let Some(key) = &self.args.key
+            && self.args.tombstone
+        {
             self.names.push("--key".to_owned());
             let draft = Draft { value: Some(key.clone().into()), ..Draft::default() };
             let drafts = self.complete(0, Item { line: 1, draft });
@@ -74,9 +76,12 @@ impl<'a> Sender<'a> {
             .map(|path| Source::open(path, bom_policy, &self.progress).map_err(Failure::new));
         let sources = sources.collect::<Result<Vec<_>, _>>()?;
         self.names = sources.iter().map(|it| it.name.clone()).collect();
-        let topic_limit =
-            self.load.writer.message_bytes_max().await.filter(|_| !self.args.is_compressed());
-        let limit = topic_limit.map_or(usize::MAX, |it| it.saturating_mul(EXPANSION_MAX));
+        let limit = match self.load.writer.message_bytes_max().await {
+            Some(topic_limit) if !self.args.is_compressed() => {
+                topic_limit.saturating_mul(EXPANSION_MAX)
+            }
+            _ => *RECORD_BYTES.end(),
+        };
         for (index, source) in sources.into_iter().enumerate() {
             let parser =
                 Parser::new(&self.layout, limit.clamp(*RECORD_BYTES.start(), *RECORD_BYTES.end()));
@@ -142,7 +147,9 @@ impl<'a> Sender<'a> {
                 self.warn(format_args!("{}, {warning}", self.names[source]));
             }
             self.send(drafts).await;
-            if let Some(InputError { line, problem }) = error.filter(|_| !self.load.has_failed()) {
+            if let Some(InputError { line, problem }) = error
+                && !self.load.has_failed()
+            {
                 self.load
                     .fail(Place { source, line, record: self.records + 1 }, problem.into())
                     .await;
@@ -317,10 +324,11 @@ fn explain(outcome: &Outcome, skipped: u64, names: &[String]) -> Vec<String> {
 /// Returns a progress bar over the bytes of the input files. It is hidden for standard input, and
 /// if stderr is not a terminal.
 fn progress(files: &[PathBuf]) -> ProgressBar {
-    let bytes: Option<u64> = files.iter().map(|path| user_file::length(path)).sum();
-    let Some(bytes) = bytes.filter(|_| !files.is_empty() && io::stderr().is_terminal()) else {
+    if files.is_empty() || !io::stderr().is_terminal() {
         return ProgressBar::hidden();
-    };
+    }
+    let bytes: Option<u64> = files.iter().map(|path| user_file::length(path)).sum();
+    let Some(bytes) = bytes else { return ProgressBar::hidden() };
     let style =
         ProgressStyle::with_template("{wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
     ProgressBar::new(bytes).with_style(style.expect("the template is a constant"))

@@ -15,6 +15,8 @@ use crate::output::{self, Format};
 use crate::session::Session;
 use crate::user_file;
 
+/// How a reference names the latest version of its subject.
+const LATEST_VERSION: i32 = -1;
 const LEVELS: [&str; 7] = [
     "none",
     "backward",
@@ -98,7 +100,7 @@ fn reference(text: &str) -> Result<Value, String> {
     let versioned = target
         .rsplit_once(':')
         .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
-    let (subject, version): (_, i32) = versioned.unwrap_or((target, -1));
+    let (subject, version): (_, i32) = versioned.unwrap_or((target, LATEST_VERSION));
     Ok(json!({"name": name, "subject": subject, "version": version}))
 }
 

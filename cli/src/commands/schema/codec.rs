@@ -84,7 +84,9 @@ impl EncodeArgs {
                 encoder.set_local(part, schema);
             }
         }
-        if let Some(message) = self.message.as_ref().filter(|_| encoder.is_message_ambiguous()) {
+        if let Some(message) = &self.message
+            && encoder.is_message_ambiguous()
+        {
             output::warning(format_args!(
                 "only Java consumers will read these records as {message}, because a map field precedes \
                  it in the schema; declare nested messages before map fields"

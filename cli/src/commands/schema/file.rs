@@ -64,10 +64,14 @@ fn read_imports(path: &Path, text: &str) -> Result<BTreeMap<String, String>, Fai
         .map_err(|error| Failure::new(user_file::unreadable(path, error)))?;
     let mut imports = BTreeMap::new();
     let mut pending = Schema::imported_files(text);
-    while let Some(name) = pending.pop().filter(|_| imports.len() <= REFERENCES_MAX) {
+    while imports.len() <= REFERENCES_MAX
+        && let Some(name) = pending.pop()
+    {
         let roots = absolute.ancestors().skip(1).chain([Path::new("")]);
         let found = roots.map(|root| root.join(&name)).find(|it| user_file::length(it).is_some());
-        if let Some(file) = found.filter(|_| !imports.contains_key(&name)) {
+        if let Some(file) = found
+            && !imports.contains_key(&name)
+        {
             let text = with_line_feeds(&user_file::text(&file).map_err(Failure::new)?);
             pending.extend(Schema::imported_files(&text));
             imports.insert(name, text);

@@ -103,7 +103,7 @@ impl Sampler {
 
     /// Takes a sample and compares it with the oldest one in the rate window.
     async fn sample(&self) -> Result<(), Error> {
-        let mut facts = facts::load(&self.admin, usize::MAX).await?;
+        let mut facts = facts::load(&self.admin, facts::ALL_GROUPS).await?;
         if self.is_klamm.get() {
             match status::add_brokers(&self.admin, &mut facts).await {
                 Ok(()) => status::add_time_lags(&self.admin, &mut facts).await,

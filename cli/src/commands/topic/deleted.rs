@@ -26,7 +26,8 @@ pub(super) async fn list(
         Table::new(&["NAME", "ID", "PARTITIONS", "SIZE", "DELETED", "KEPT UNTIL", "OWNER"]);
     let mut rows = Vec::new();
     for (index, topic) in topics.iter().enumerate() {
-        let bytes = sizes.as_ref().map(|it| it[index]).filter(|_| !offline.contains(&topic));
+        let bytes =
+            if offline.contains(&topic) { None } else { sizes.as_ref().map(|it| it[index]) };
         let purge_at_ms = Some(topic.purge_at_ms).filter(|it| *it >= 0);
         table.row([
             topic.name.to_string(),
@@ -200,7 +201,10 @@ async fn preview(
             topic.retention_bytes
         ));
     }
-    if let Some(former) = topic.owner.as_ref().filter(|_| owner.is_none() && !settings.is_empty()) {
+    if let Some(former) = &topic.owner
+        && owner.is_none()
+        && !settings.is_empty()
+    {
         output::warning(format_args!(
             "if you apply {former} again, give it these settings first, or its own apply to the records"
         ));

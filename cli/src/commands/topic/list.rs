@@ -45,7 +45,7 @@ pub(crate) async fn gather(admin: &Admin, internal: bool) -> Result<Vec<TopicRow
     let mut bytes: BTreeMap<String, i64> = BTreeMap::new();
     // A denied request would be logged as an audit warning.
     let mut has_sizes = admin.may_describe_cluster().await?;
-    let brokers = Vec::from_iter(metadata.brokers.keys().filter(|_| has_sizes));
+    let brokers = if has_sizes { Vec::from_iter(metadata.brokers.keys()) } else { Vec::new() };
     for broker in brokers {
         let dirs = match admin.describe_log_dirs(*broker).await {
             Err(error) if error.code() == Some(wire::ErrorCode::ClusterAuthorizationFailed) => {

@@ -48,7 +48,7 @@ impl Net for ForwardedNet {
     }
 
     fn connect(&self, host: &str, port: u16) -> LocalFuture<io::Result<Box<dyn Stream>>> {
-        let state = self.tunnels.state(port).filter(|_| is_advertised_host(host));
+        let state = if is_advertised_host(host) { self.tunnels.state(port) } else { None };
         let reason = match self.tunnels.end_reason().map(State::Closed).or(state) {
             Some(State::Open(local_port)) => return self.real.connect("127.0.0.1", local_port),
             None if self.others.allows(host, port) => return self.real.connect(host, port),

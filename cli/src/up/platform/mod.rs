@@ -365,8 +365,11 @@ impl LocalPlatform {
                 local.brokers.values_mut().filter_map(LocalBroker::take_failed).collect();
             let all_stopped =
                 !failed.is_empty() && local.brokers.values().all(|it| it.instance().is_none());
-            let reason =
-                local.brokers.values().find_map(LocalBroker::failure).filter(|_| all_stopped);
+            let reason = if all_stopped {
+                local.brokers.values().find_map(LocalBroker::failure)
+            } else {
+                None
+            };
             (failed, reason.map(str::to_owned))
         };
         futures_util::future::join_all(failed.into_iter().map(BrokerInstance::kill)).await;

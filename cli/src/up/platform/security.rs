@@ -88,7 +88,7 @@ impl LocalPlatform {
     ) -> std::collections::BTreeMap<String, String> {
         let has_tls = |it: &crds::Resource| matches!(it, crds::Resource::Cluster(it) if it.spec.client_listeners().first().is_some_and(|it| it.tls));
         let active = self.active.borrow();
-        let tls = active.tls.as_ref().filter(|_| resources.iter().any(has_tls));
+        let tls = if resources.iter().any(has_tls) { active.tls.as_ref() } else { None };
         let mut properties = tls.map(|it| it.admin_properties()).unwrap_or_default();
         properties
             .retain(|key, _| key == "security.protocol" || key.starts_with("ssl.truststore."));
@@ -192,7 +192,7 @@ impl SecurityPlatform for LocalPlatform {
     }
 
     fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError> {
-        let client = self.client().filter(|_| *cluster == self.cluster);
+        let client = if *cluster == self.cluster { self.client() } else { None };
         client.ok_or_else(|| AdminError::Unreachable("no broker is running".to_owned()))
     }
 }

@@ -76,7 +76,9 @@ impl Export {
         }
         let mut step = self.reader.step(limit).await?;
         step.gaps.retain(|gap| !self.later.contains(gap));
-        if let Some(gap) = step.gaps.first().filter(|_| !self.may_be_partial) {
+        if let Some(gap) = step.gaps.first()
+            && !self.may_be_partial
+        {
             let hint = "choose to have what is left out named in the file (`partial=true`)";
             return Err(Problem::new(
                 StatusCode::CONFLICT,

@@ -82,8 +82,10 @@ pub(super) fn is_unprintable(character: char) -> bool {
 
 fn control_picture(character: char) -> char {
     const FIRST_PICTURE: u32 = 0x2400;
-    let picture = char::from_u32(FIRST_PICTURE + u32::from(character));
-    picture.filter(|_| character < ' ' && is_unprintable(character)).unwrap_or(character)
+    if character >= ' ' || !is_unprintable(character) {
+        return character;
+    }
+    char::from_u32(FIRST_PICTURE + u32::from(character)).unwrap_or(character)
 }
 
 #[cfg(test)]

@@ -83,10 +83,11 @@ fn link_with(record: &ConsumedRecord, formats: [Format; 2]) -> Html {
 
 /// What was decoded, unless it is a `Long` that only looks as if it had a schema.
 fn decoding(found: &Found, part: Part) -> Option<&Result<String, String>> {
-    found.schemas[part as usize].as_ref().filter(|_| {
-        found.is_schema_denied[part as usize]
-            || part.of(&found.record).and_then(records::binary_integer).is_none()
-    })
+    let is_integer = part.of(&found.record).and_then(records::binary_integer).is_some();
+    if is_integer && !found.is_schema_denied[part as usize] {
+        return None;
+    }
+    found.schemas[part as usize].as_ref()
 }
 
 fn schema(found: &Found, part: Part) -> Html {

@@ -16,7 +16,6 @@ const METRICS_TIME: Duration = Duration::from_secs(2);
 /// A partition that a group reads, but has no offset in. It may have read none of its records, or skipped all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Uncommitted {
-    /// The partition.
     pub partition: TopicPartition,
     /// The offsets of its log, unless it is offline.
     pub log: Option<Range<i64>>,

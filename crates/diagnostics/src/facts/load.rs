@@ -16,6 +16,9 @@ use super::{
     TopicFacts,
 };
 
+/// The `max_groups` that leaves no group out.
+pub const ALL_GROUPS: usize = usize::MAX;
+
 /// Takes one sample of all topics and of the first `max_groups` groups.
 ///
 /// # Errors

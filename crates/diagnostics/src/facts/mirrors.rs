@@ -14,7 +14,6 @@ pub struct MirrorFacts {
     pub name: String,
     /// Its state, such as `Mirroring`.
     pub state: String,
-    /// The topics that are read-only.
     pub read_only_topics: Vec<String>,
     /// The offsets that only the source has, if known.
     pub lag_records: Option<i64>,

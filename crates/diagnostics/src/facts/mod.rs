@@ -46,7 +46,7 @@ pub mod startup;
 pub mod status;
 pub mod transactions;
 
-pub use load::{add_starts, load};
+pub use load::{ALL_GROUPS, add_starts, load};
 
 /// How long a group must be watched before a missing commit is significant. Consumers commit every
 /// five seconds by default.
@@ -64,7 +64,6 @@ pub struct Facts {
     pub collected_tick: Duration,
     /// The time between the two samples, or 0 if there was only one.
     pub watched_ms: i64,
-    /// The cluster id.
     pub cluster_id: String,
     /// The active controller, if one is known.
     pub controller: Option<i32>,
@@ -83,7 +82,6 @@ pub struct Facts {
     pub orphaned_users: BTreeMap<String, String>,
     /// The current names, `NAME~ID`, of the deleted topics that have a partition without a leader.
     pub offline_deleted_topics: Vec<String>,
-    /// The mirrors.
     pub mirrors: Vec<mirrors::MirrorFacts>,
     /// The ACLs, users and quotas whose names are probably mistakes.
     pub misnamed: Vec<access::MisnamedFacts>,
@@ -223,7 +221,6 @@ pub struct StorageFacts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicFacts {
-    /// Whether this is an internal topic.
     pub is_internal: bool,
     /// The settings that differ from their defaults, and those that the checks need.
     pub config: BTreeMap<String, String>,
@@ -297,7 +294,6 @@ pub struct OffsetFacts {
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// The committed offset.
     pub committed: i64,
     /// The lag that a share group reports. It excludes records that were completed out of order.
     pub queue_lag: Option<i64>,
@@ -339,7 +335,6 @@ pub struct LeaseFacts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct LevelFacts {
-    /// The finalized level.
     pub finalized: i16,
     /// The highest level that all brokers support.
     #[serde(rename = "newestOfAll")]
@@ -405,15 +400,17 @@ impl Facts {
     /// Returns a group's lag in a partition, in records. A partition that no longer exists has no
     /// lag.
     pub fn lag(&self, offset: &OffsetFacts) -> i64 {
+        if offset.has_only_markers {
+            return 0;
+        }
         let end = self.partition(&offset.topic, offset.partition).and_then(|it| it.end);
-        end.filter(|_| !offset.has_only_markers)
-            .map_or(0, |end| offset.queue_lag.unwrap_or(end - offset.committed).max(0))
+        end.map_or(0, |end| offset.queue_lag.unwrap_or(end - offset.committed).max(0))
     }
 
     /// Converts a count between the two samples to a rate per second.
     pub fn per_second(&self, count: Option<i64>) -> Option<f64> {
         let seconds = self.watched_ms as f64 / 1000.0;
-        count.filter(|_| seconds > 0.0).map(|count| count as f64 / seconds)
+        if seconds > 0.0 { Some(count? as f64 / seconds) } else { None }
     }
 }
 

@@ -37,7 +37,6 @@ pub struct BrokerRow {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicRow {
-    /// The topic name.
     pub name: String,
     /// The number of partitions.
     pub partitions: usize,
@@ -66,7 +65,6 @@ pub struct GroupRow {
     /// The group type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The group state.
     pub state: String,
     /// The number of members.
     pub members: usize,

@@ -28,7 +28,7 @@ pub async fn wait_of(cluster: &Cluster, address: &str) -> Option<String> {
     let response =
         cluster.world().clock.timeout(TIMEOUT, node.send_to_any(&request)).await?.ok()?;
     let is_waiting = response.error_code == ErrorCode::BrokerNotAvailable.number();
-    response.error_message.filter(|_| is_waiting).map(|reason| reason.to_string())
+    if is_waiting { response.error_message.map(|reason| reason.to_string()) } else { None }
 }
 
 /// Adds the waits of the registered nodes that are not up.

@@ -42,13 +42,16 @@ pub async fn gather(
 ) -> Result<Facts, Error> {
     let mut before = None;
     if !watch.is_zero() {
-        before = Some(load(admin, usize::MAX).await?);
+        before = Some(load(admin, super::ALL_GROUPS).await?);
         wait(admin, watch, on_progress).await;
     }
     // Ask the controller at the same time, because without one each request takes its whole timeout.
-    let (sample, voters, brokers) =
-        Box::pin(join3(load(admin, usize::MAX), admin.describe_voters(), admin.describe_brokers()))
-            .await;
+    let (sample, voters, brokers) = Box::pin(join3(
+        load(admin, super::ALL_GROUPS),
+        admin.describe_voters(),
+        admin.describe_brokers(),
+    ))
+    .await;
     let mut facts = sample?;
     if let Some(before) = before {
         facts.compare(&before);

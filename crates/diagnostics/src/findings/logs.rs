@@ -48,7 +48,9 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         findings.extend(open_files(facts, *id, broker));
     }
     // Coordinators move and reload during a rolling restart.
-    if let Some(error) = facts.groups_error.as_ref().filter(|_| !facts.is_rolling()) {
+    if let Some(error) = &facts.groups_error
+        && !facts.is_rolling()
+    {
         findings.push(Finding::new(
             Urgency::Now,
             "groups-unavailable",

@@ -84,7 +84,9 @@ fn check_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
         let remedy = "set `paused: false` in its spec";
         findings.push(Finding::new(Urgency::Sometime, "paused", problem, remedy));
     }
-    if let Some(ready) = ready.filter(|_| resource.has_ready_reason(ClusterReason::Fenced)) {
+    if let Some(ready) = ready
+        && resource.has_ready_reason(ClusterReason::Fenced)
+    {
         findings.push(condition_finding(resource, ready, Urgency::Sometime, "fenced"));
     }
     if let Some(ready) = ready.filter(|ready| is_overdue(facts, resource, ready)) {

@@ -33,7 +33,7 @@ impl<'a> Evaluation<'a> {
             Expression::Any(all) => all.iter().any(|it| self.matches(it)),
             Expression::Not(inner) => {
                 let earlier = self.doubt.take();
-                // What has no fields matches neither a test of one nor its negation.
+                // A value without fields matches neither a test of a field nor the negation of that test.
                 let holds = !self.matches(inner)
                     && !matches!(self.doubt, Some(Doubt::Encoded(_) | Doubt::NotJson(_)));
                 self.doubt = earlier.or(self.doubt);
@@ -51,7 +51,7 @@ impl<'a> Evaluation<'a> {
                 None => self.holds(test, None),
                 Some(data) if path.is_empty() => {
                     let is_string = data.starts_with(b"\"") && json::validate(data).is_ok();
-                    let unquoted = json::string(data).filter(|_| is_string);
+                    let unquoted = if is_string { json::string(data) } else { None };
                     self.holds(test, Some(unquoted.as_deref().unwrap_or(data)))
                 }
                 Some(data) => self.holds_in_json(*part, data, path, test),
@@ -200,9 +200,12 @@ impl<'a> Evaluation<'a> {
                 // Short text has the size of an integer too, but hardly the value that is asked for.
                 let may_be_integer = || *accepted == [Ordering::Equal] || is_binary(content);
                 let binary = || {
-                    Number::parse(
-                        big_endian(content).filter(|_| may_be_integer())?.to_string().as_bytes(),
-                    )
+                    let integer = big_endian(content)?;
+                    if may_be_integer() {
+                        Number::parse(integer.to_string().as_bytes())
+                    } else {
+                        None
+                    }
                 };
                 match Number::parse(content).or_else(binary) {
                     Some(found) => accepted.contains(&found.compare(number)),

@@ -23,7 +23,6 @@ use crate::codec::Part;
 /// What a filter says of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It matches.
     Match,
     /// It does not.
     NoMatch,

@@ -154,7 +154,7 @@ impl Format for Records {
         };
         let parsed = record_json::parse(&object, Embedding::Record).map_err(error)?;
         match parsed.unknown_field {
-            // This is rather a value that happens to have a field of such a name.
+            // This is more likely a plain value that happens to have a field with such a name.
             Some(name) if !parsed.has_value || parsed.is_value_nested => {
                 return Err(error(format!(
                     "it has the unknown field {name:?} and no \"value\" that is a string"
@@ -177,7 +177,6 @@ impl Format for Records {
 /// What the user says about JSON objects that are values. Dots in a field lead into nested objects.
 #[derive(Clone, Debug, Default)]
 pub struct ObjectOptions {
-    /// The field of the key.
     pub key_field: Option<String>,
     /// The field with the array of values, if each object of the input only wraps one.
     pub items_field: Option<String>,

@@ -18,7 +18,6 @@ const CACHE_LIFETIME: Duration = Duration::from_secs(30);
 
 /// A record, with its key and value decoded if they have a schema.
 pub struct Found {
-    /// The record.
     pub record: ConsumedRecord,
     /// The size of the value as it is stored.
     pub value_bytes: Option<usize>,
@@ -160,7 +159,7 @@ impl Decoding {
                         return Err(error);
                     }
                     found.is_schema_denied[index] = failure == Failure::Denied;
-                    let scope = id.filter(|_| failure != Failure::NotServed);
+                    let scope = if failure == Failure::NotServed { None } else { id };
                     Some(Err(self.refusals.entry(scope).or_insert(error).message()))
                 }
             };

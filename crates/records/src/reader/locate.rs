@@ -209,7 +209,7 @@ impl Reader {
                 self.unreported.push(Gap::new(Reason::Deleted, index, deleted, String::new()));
             }
         }
-        // A read that has its newest position from an earlier request has reported this then.
+        // If the read continues an earlier request, that request has already reported this.
         let is_settled =
             query.end.is_some() || (query.cursor.is_some() && query.order == Order::Newest);
         if !bounds.hidden.is_empty() && !is_settled {
@@ -226,12 +226,14 @@ impl Reader {
             Some(at) => Box::pin(position::resolve(&self.admin, at, partitions, isolation)).await,
             None => Ok(Offsets::new()),
         };
+        // A forward read continues at its cursor.
+        let from = if cursor.is_some() && *order != Order::Newest { None } else { *from };
         let (starts, ends, mut stable, froms, tos) = tokio::try_join!(
             biased;
             resolve(Some(Start::Beginning), Isolation::Uncommitted),
             async { Ok(self.admin.list_offsets(OffsetSpec::Latest, partitions, Isolation::Uncommitted).await?) },
             resolve((*isolation == Isolation::Committed).then_some(Start::End), Isolation::Committed),
-            resolve(from.filter(|_| cursor.is_none() || *order == Order::Newest), *isolation),
+            resolve(from, *isolation),
             resolve(*to, if matches!(to, Some(Start::Last(_))) { *isolation } else { Isolation::Uncommitted }),
         )?;
         // After a retry, the last stable offsets can be older than the ends.

@@ -40,7 +40,7 @@ struct Lane {
     /// The rank of the last record that was seen.
     rank: Rank,
     window: Window,
-    /// The lowest time among the fetched batches that follow the current one.
+    /// The lowest time among the fetched batches that follow the current one, or `i64::MAX` without any.
     time_ahead: i64,
     /// The offsets that were skipped, and the first cause, by reason.
     skipped: BTreeMap<Reason, (Vec<Range<i64>>, String)>,
@@ -231,9 +231,11 @@ impl Stepper<'_> {
         let starts = admin
             .offsets_or_end(OffsetSpec::Earliest, &[partition].into(), Isolation::Uncommitted)
             .await?;
-        let start = starts.into_values().find(|start| *start > fetch.offset);
-        let start =
-            start.filter(|_| query.may_skip || query.order == Order::Newest).ok_or(error)?;
+        let may_skip = query.may_skip || query.order == Order::Newest;
+        let start = match starts.into_values().find(|start| *start > fetch.offset) {
+            Some(start) if may_skip => start,
+            _ => return Err(error.into()),
+        };
         if query.order == Order::Newest && start < lane.unread.end {
             lane.window.limit_to(lane.unread.end - start);
         } else {

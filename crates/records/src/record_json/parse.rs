@@ -8,6 +8,9 @@ use crate::codec::Part;
 use crate::writer::{Draft, Headers, SchemaReference};
 use crate::{json, time};
 
+/// The timestamp of a record that has none.
+const NO_TIMESTAMP: i64 = -1;
+
 /// The limit in a request to the HTTP API. In a file, only the record's size limits its headers.
 const REQUEST_HEADERS_MAX: usize = 10_000;
 const NAME_CHARACTERS_MAX: usize = 100;
@@ -81,7 +84,7 @@ pub fn parse(object: &[u8], mut embedding: Embedding) -> Result<Parsed> {
                 continue;
             }
         };
-        // With both of its names, a field is the first that is not null.
+        // If a field is given under both of its names, the first value that is not null is used.
         *field = field.or(Some(content).filter(|it| *it != b"null"));
         parsed.has_value |= matches!(&*name, b"value" | b"payload" | b"valueBase64");
     }
@@ -169,7 +172,7 @@ fn read_timestamp(value: &[u8], is_copy: bool) -> Result<i64> {
     let text = String::from_utf8_lossy(&content);
     let text = text.strip_suffix(".0").unwrap_or(&text);
     match text.parse() {
-        Ok(ms) if is_copy || ms == -1 => Ok(ms),
+        Ok(ms) if is_copy || ms == NO_TIMESTAMP => Ok(ms),
         _ => time::parse_absolute(text).map_err(|cause| format!("timestamp: {cause}")),
     }
 }

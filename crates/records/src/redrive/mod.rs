@@ -96,7 +96,6 @@ pub struct Letter {
 /// A letter that could not be sent.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Unsent {
-    /// The letter.
     #[serde(flatten)]
     pub letter: Letter,
     /// The cause.

@@ -15,6 +15,8 @@ use super::ranges::{Ranges, decode_numbers, encode_numbers};
 
 /// Starts a receipt in the stored progress. No topic name has this character.
 pub(super) const RECEIPT_PREFIX: char = '@';
+/// What a [`Lineage`] has for a partition that has lost no records, or whose copy has no end yet.
+const NO_OFFSET: i64 = i64::MAX;
 /// The room for the receipts of one dead-letter partition.
 const RECEIPTS_BYTES: usize = 1200;
 /// A receipt of this age is dropped once its records have been found.
@@ -79,11 +81,12 @@ impl Receipt {
     /// topic that is the destination now.
     pub(super) fn infer(&self, index: i32, topic_id: Uuid, lineage: &Lineage) -> Presence {
         let offset = self.last_records.get(&index).map(|it| it.offset);
-        let lost_from = lineage.lost_from.get(index as usize).filter(|it| **it < i64::MAX);
-        // The mark only shows whether any loss came after the run, so all count as one.
+        let lost_from = lineage.lost_from.get(index as usize).filter(|it| **it != NO_OFFSET);
+        // The loss mark only shows whether some loss came after the run, so all losses are treated as one.
         let loss = lost_from.map(|end_offset| Loss { epoch: 0, end_offset: *end_offset });
         let position = Position {
             topic_id: self.topic_id,
+            // Without a known last record, any loss may have hit one.
             offset: offset.map_or(i64::MAX, |it| it.saturating_add(1)),
             epoch: None,
         };
@@ -91,7 +94,7 @@ impl Receipt {
         let is_kept = if topic_id == self.topic_id {
             is_intact || lineage.loss_mark == self.loss_mark
         } else {
-            let copied_end = lineage.copied_ends.get(index as usize).filter(|it| **it < i64::MAX);
+            let copied_end = lineage.copied_ends.get(index as usize).filter(|it| **it != NO_OFFSET);
             // A loss after the promotion lowers that end. Without one, the records are there, because
             // a mirror copies the progress only after what was written before it.
             lineage.source_id == self.topic_id

@@ -216,9 +216,10 @@ impl Redrive<'_> {
         bounds: &Bounds,
         settled: &BTreeSet<String>,
     ) -> Result<(), Error> {
-        let Some(lock) = self.lock.as_ref().filter(|_| !self.former_locks.is_empty()) else {
+        if self.former_locks.is_empty() {
             return Ok(());
-        };
+        }
+        let Some(lock) = &self.lock else { return Ok(()) };
         let former = self.former.iter_mut();
         let former = former.filter_map(|it| Some((self.former_locks.get(&it.group)?, it)));
         let mut all: Vec<_> = former.chain([(lock, &mut self.progress)]).collect();
@@ -455,7 +456,7 @@ impl Redrive<'_> {
             key: letter.key.clone(),
             value: letter.value.clone(),
             headers: letter.headers.iter().filter(|(name, _)| !is_added(name)).cloned().collect(),
-            timestamp: timestamp.filter(|_| options.keep_timestamps),
+            timestamp: if options.keep_timestamps { timestamp } else { None },
         }))
     }
 

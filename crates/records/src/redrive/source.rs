@@ -89,9 +89,10 @@ impl Source {
         let is_expired = receipt.is_expired(self.cluster.world().clock.wall_ms());
         // Another topic of this name may be a new copy. After a day, it is more likely a replacement.
         let is_replaced = !self.has_id(receipt.topic_id) && is_expired;
-        let Some(topic) = self.metadata.clone().filter(|_| !is_replaced) else {
+        if is_replaced {
             return Ok(Presence::Kept);
-        };
+        }
+        let Some(topic) = self.metadata.clone() else { return Ok(Presence::Kept) };
         let mut failure = None;
         let is_left_out =
             |index: &i32| receipt.is_partial && !receipt.last_records.contains_key(index);

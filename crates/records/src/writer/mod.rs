@@ -34,7 +34,6 @@ pub struct Draft {
     pub key: Option<Bytes>,
     /// The value; `None` means null.
     pub value: Option<Bytes>,
-    /// The headers.
     pub headers: Headers,
     /// Milliseconds since 1970; `None` means now.
     pub timestamp: Option<i64>,
@@ -47,7 +46,6 @@ pub struct Draft {
 /// A registered schema.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SchemaReference {
-    /// Its id.
     pub id: i32,
     /// The Protobuf message, unless it is the first.
     pub message: Option<String>,
@@ -192,7 +190,6 @@ impl Writer {
         self.encoder = encoder;
     }
 
-    /// Returns the encoder.
     pub fn encoder(&self) -> &Encoder {
         &self.encoder
     }
@@ -235,7 +232,9 @@ impl Writer {
             ProducerRecord { topic: self.topic.clone(), partition, key, value, headers, timestamp };
         self.encoder.encode(&mut record)?;
         for (part, reference) in Part::ALL.into_iter().zip(schemas) {
-            if let Some(reference) = reference.filter(|_| !self.encoder.encodes(part)) {
+            if let Some(reference) = reference
+                && !self.encoder.encodes(part)
+            {
                 Box::pin(self.encode_again(&mut record, part, *reference)).await?;
             }
         }

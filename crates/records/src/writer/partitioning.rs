@@ -42,7 +42,7 @@ impl KeySample {
         let seen: Vec<i32> =
             self.keys.iter().filter(|(it, _)| it == key).map(|(_, at)| *at).collect();
         let is_expected = seen.iter().any(|at| u32::try_from(*at) == Ok(expected));
-        seen.first().copied().filter(|_| !is_expected)
+        if is_expected { None } else { seen.first().copied() }
     }
 }
 
@@ -56,7 +56,7 @@ async fn sample(admin: &Admin, topic: &str) -> Result<(BTreeSet<(Bytes, i32)>, u
     if !partitions.is_empty() {
         let query = Query { partitions, order: Order::Newest, may_skip: true, ..Query::default() };
         let step = Reader::open(admin, &memory, topic, query).await?.step(SAMPLE_RECORDS).await?;
-        // Tombstones may be those that have missed their keys.
+        // A tombstone may itself have been sent to the wrong partition, so it is no evidence.
         let records = step.records.into_iter().map(|it| it.record).filter(|it| it.value.is_some());
         // A copy does not keep its whole batch in memory.
         let copied = |key: Bytes| Bytes::copy_from_slice(&key);
@@ -91,7 +91,7 @@ mod tests {
         for other in [Partitioner::Librdkafka, Partitioner::KafkaGo] {
             assert_eq!(judge(&placed(other, 20), 6), Some(other));
             assert_eq!(judge(&placed(other, 2), 6), None);
-            // After partitions were added, none explains the older keys.
+            // After partitions were added, no partitioner explains where the older keys are.
             assert_eq!(judge(&placed(other, 20), 7), None);
         }
         assert_eq!(judge(&placed(Partitioner::Java, 20), 6), None);

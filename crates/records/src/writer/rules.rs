@@ -13,6 +13,8 @@ use crate::codec::{Encoder, Part, SchemaChoice};
 const USUAL_MESSAGE_BYTES_MAX: usize = 1_000_000;
 const BATCH_HEADER_BYTES: usize = 61;
 
+const UNLIMITED_MS: i64 = i64::MAX;
+
 /// How a topic checks its keys or values.
 #[derive(Default)]
 enum Validation {
@@ -55,6 +57,11 @@ impl Rules {
             |name: &str| settings.get(name).and_then(|it| it.value.as_deref()).unwrap_or_default();
         let number = |name| text(name).parse::<i64>().ok().filter(|it| *it >= 0);
         let uses_own_clock = text("message.timestamp.type") == "LogAppendTime";
+        let expires_by_timestamp = text("cleanup.policy").contains("delete") && !uses_own_clock;
+        let timestamp_limit = |name| match number(name) {
+            Some(limit) if !uses_own_clock => limit,
+            _ => UNLIMITED_MS,
+        };
         let mut validations: [Validation; 2] = Default::default();
         for part in Part::ALL {
             validations[part as usize] =
@@ -75,14 +82,13 @@ impl Rules {
         Self {
             may_read: allowed.contains(&Operation::Read),
             message_bytes_max: number("max.message.bytes").and_then(|it| it.try_into().ok()),
-            retention_ms: number("retention.ms")
-                .filter(|_| text("cleanup.policy").contains("delete") && !uses_own_clock),
+            retention_ms: if expires_by_timestamp { number("retention.ms") } else { None },
             is_compacted: text("cleanup.policy").contains("compact"),
             timestamp_limits_ms: [
                 "message.timestamp.before.max.ms",
                 "message.timestamp.after.max.ms",
             ]
-            .map(|name| number(name).filter(|_| !uses_own_clock).unwrap_or(i64::MAX)),
+            .map(timestamp_limit),
             validations,
         }
     }

@@ -48,7 +48,10 @@ pub(super) fn cluster_ref(field: &Field<'_>, name: Option<&str>) -> Result<Value
     {
         (name, Some(kafka)) => {
             // In an external name, the second label is no namespace.
-            let namespace = labels.next().filter(|_| matches!(labels.next(), None | Some("svc")));
+            let namespace = match (labels.next(), labels.next()) {
+                (namespace, None | Some("svc")) => namespace,
+                _ => None,
+            };
             Ok(json!({ "name": name.unwrap_or(kafka), "namespace": namespace }))
         }
         (Some(name), None) => Ok(json!({ "name": name })),
@@ -209,7 +212,9 @@ pub(super) fn connector(
     // The workers may not have the sink any more, but its group has the offsets. With two names, only they know the group.
     let has_one_name =
         spec.at("config.name").value.as_str().is_none_or(|name| name == source.name());
-    if let Some(group) = rights::sink_group(source, &config).filter(|_| has_one_name) {
+    if let Some(group) = rights::sink_group(source, &config)
+        && has_one_name
+    {
         config[GROUP_KEY] = json!(group);
     }
     // The fields take precedence over these settings.

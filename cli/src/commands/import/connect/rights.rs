@@ -78,8 +78,10 @@ impl Rights {
                 && Some(source.name()) == name
                 && super::is_near_brokers(source, workers)
         });
-        let found = users.next().filter(|_| users.next().is_none());
-        let user = found.and_then(|source| user::convert(source).ok()).unwrap_or_default();
+        let user = match (users.next(), users.next()) {
+            (Some(only), None) => user::convert(only).unwrap_or_default(),
+            _ => Value::Null,
+        };
         if !user["acls"].is_null() {
             login.take_all();
         } else if !login.value.is_null() {

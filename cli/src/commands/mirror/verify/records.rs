@@ -140,7 +140,7 @@ impl Verification<'_> {
             }
         }
         let partitions = tasks.iter().map(|task| task.name.clone()).collect();
-        // In this order, a growing source never seems to end below the copy.
+        // Read the copy first. Otherwise a growing source could appear to end before its copy.
         let copies = ranges(&self.local, &partitions).await;
         let sources = ranges(&self.source, &partitions).await;
         let progress = output::progress(
