@@ -356,7 +356,7 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
             Err(client::Error::Disconnected { is_private: true, .. })
                 if group.members.is_empty()
                     && group.kind != GroupKind::Share
-                    && !admin.supports_mirrors().await? =>
+                    && !admin.is_klamm().await? =>
             {
                 let commits = reset.offsets.iter().map(|(partition, offset)| {
                     (

@@ -16,7 +16,7 @@ use crate::problem::{Problem, Result};
 const TOPICS_SHOWN: usize = 50;
 
 pub(super) async fn describe(ctx: &Context) -> Result<Vec<DescribedMirror>> {
-    if !ctx.admin().supports_mirrors().await? {
+    if !ctx.admin().is_klamm().await? {
         return Ok(Vec::new());
     }
     // A listener that does not serve this request closes the connection, which other requests must not share.

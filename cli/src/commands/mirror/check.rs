@@ -159,7 +159,7 @@ impl Check {
         {
             self.report.error("source", "it has this cluster's own id");
         }
-        if !self.local.supports_mirrors().await? {
+        if !self.local.is_klamm().await? {
             self.report.error("this cluster", "it is not Klamm, so it cannot have mirrors");
         }
         if self.listing.metadata.topics.is_empty() {

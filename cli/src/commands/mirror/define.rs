@@ -95,7 +95,7 @@ pub(super) async fn create(args: &CreateArgs, session: &Session) -> Result<(), F
         ..args.definition.spec()
     };
     engine::mirror::check_spec(name, &spec).map_err(Failure::usage)?;
-    if !admin.supports_mirrors().await? {
+    if !admin.is_klamm().await? {
         return Err(Failure::new("this cluster is not Klamm, so it cannot have mirrors")
             .hint("connect to the cluster that is to hold the copy"));
     }

@@ -60,7 +60,7 @@ pub(super) async fn reverse(args: &ReverseArgs, session: &Session) -> Result<(),
             "cluster {cluster_id} is not the one that mirror {name} has copied from"
         )));
     }
-    if !source.supports_mirrors().await.map_err(source_failure)? {
+    if !source.is_klamm().await.map_err(source_failure)? {
         return Err(Failure::new("the source is not Klamm")
             .hint("use `klamm mirror cutover` to move without a way back"));
     }

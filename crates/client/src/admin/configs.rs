@@ -156,8 +156,8 @@ impl Admin {
         Ok(result.configs.into_iter().map(config_entry).collect())
     }
 
-    /// Returns at least the subjects and validation levels of a topic, by key. Unless the brokers
-    /// are older than 0.3.0, Describe on the topic is enough.
+    /// Returns at least the subjects and validation levels of a topic, by key. With Klamm, Describe
+    /// on the topic is enough.
     pub async fn encoding_settings(
         &self,
         topic: &str,

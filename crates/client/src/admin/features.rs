@@ -77,12 +77,8 @@ impl Admin {
             .await
     }
 
-    /// Returns the finalized level of a feature, if it has one. Unlike [`Self::features`], this works on
-    /// every listener, and with Kafka.
-    ///
-    /// # Errors
-    /// If no broker responds.
-    pub async fn finalized_level(&self, feature: &str) -> Result<Option<i16>, Error> {
+    /// Whether the cluster is Klamm, and not Kafka. Unlike [`Self::features`], this works on every listener.
+    pub async fn is_klamm(&self) -> Result<bool, Error> {
         let request = ApiVersionsRequest {
             client_software_name: Str::from_static("klamm"),
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
@@ -90,11 +86,7 @@ impl Admin {
         };
         let response =
             self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
-        Ok(response
-            .finalized_features
-            .iter()
-            .find(|it| *it.name == *feature)
-            .map(|it| it.max_version_level))
+        Ok(response.finalized_features.iter().any(|it| it.name == "klamm.metadata.version"))
     }
 
     /// Finalizes a new level of a feature. With `validate_only`, only checks that the update is

@@ -19,11 +19,11 @@ use crate::error::Error;
 pub struct GroupListing {
     /// The group ID.
     pub id: String,
-    /// The group state, as Kafka names it; empty from old brokers.
+    /// The group state, as Kafka names it; empty from old Kafka brokers.
     pub state: String,
     /// The members' protocol type, such as `consumer`.
     pub protocol_type: String,
-    /// The group's type; `None` from old brokers.
+    /// The group's type; `None` from old Kafka brokers.
     pub kind: Option<GroupKind>,
     /// The coordinator's broker ID.
     pub coordinator: i32,

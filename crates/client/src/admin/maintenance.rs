@@ -98,7 +98,7 @@ pub struct BrokerDetails {
     pub is_controller: bool,
     /// The current drain mode.
     pub drain: DrainMode,
-    /// Whether the broker is being added or removed. Brokers record that from feature level 11.
+    /// Whether the broker is being added or removed.
     pub scaling: Option<Scaling>,
     /// Whether the drain is complete.
     pub is_drained: bool,

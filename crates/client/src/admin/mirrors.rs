@@ -38,27 +38,6 @@ pub fn spec_of(mirror: &DescribedMirror) -> Option<MirrorSpec> {
 }
 
 impl Admin {
-    /// Whether the cluster is Klamm, at a feature level with mirrors.
-    pub async fn supports_mirrors(&self) -> Result<bool, Error> {
-        Ok(self.finalized_level("klamm.metadata.version").await? >= Some(6))
-    }
-
-    /// Whether its mirrors also remember what a reversal needs.
-    pub async fn has_mirror_history(&self) -> Result<bool, Error> {
-        Ok(self.finalized_level("klamm.metadata.version").await? >= Some(9))
-    }
-
-    /// Removes the accepted hazards if they hold up no cut-over yet. Older brokers would refuse the
-    /// whole request.
-    pub async fn omit_unknown_hazards(&self, spec: &mut MirrorSpec) -> Result<(), Error> {
-        if !spec.accepted.is_empty()
-            && self.finalized_level("klamm.metadata.version").await? < Some(12)
-        {
-            spec.accepted.clear();
-        }
-        Ok(())
-    }
-
     /// Creates, changes or deletes a mirror.
     pub async fn alter_mirror(&self, change: MirrorChange<'_>) -> Result<(), Error> {
         let settings = change.spec.map(MirrorSpec::to_settings).unwrap_or_default().into_iter();
@@ -122,7 +101,7 @@ impl Admin {
 
     /// Returns the metadata record of what promoted mirrors from the cluster `source_id` have left, if any.
     pub async fn former_mirror(&self, source_id: &str) -> Result<Option<bytes::Bytes>, Error> {
-        if !self.has_mirror_history().await? {
+        if !self.is_klamm().await? {
             return Ok(None);
         }
         let request = DescribeMirrorsRequest {

@@ -44,13 +44,7 @@ impl Admin {
     pub async fn current_schema(&self, subject: &str) -> Result<Value, RegistryError> {
         let path = format!("/subjects/{}", escape(subject));
         match self.registry("GET", &format!("{path}/declared"), &Value::Null).await {
-            // Older brokers lack the route.
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    Some(RegistryErrorKind::NoSuchRoute | RegistryErrorKind::VersionNotFound)
-                ) =>
-            {
+            Err(error) if error.kind() == Some(RegistryErrorKind::VersionNotFound) => {
                 self.registry("GET", &format!("{path}/versions/latest"), &Value::Null).await
             }
             result => result,

@@ -36,7 +36,7 @@ pub enum Restorability {
 pub struct BucketReport {
     /// The brokers that have a bucket.
     pub with_bucket: Vec<i32>,
-    /// The brokers that have none. Those that are down or older than 0.3.0 are in neither list.
+    /// The brokers that have none. Those that are down are in neither list.
     pub without_bucket: Vec<i32>,
     /// The errors of single objects that keep failing.
     pub object_errors: Vec<String>,
@@ -77,22 +77,16 @@ impl Admin {
             with_bucket: Vec::new(),
             without_bucket: Vec::new(),
             object_errors: Vec::new(),
-            restore: Restorability::NotChecked(
-                "no broker reports a bucket; those before 0.3.0 do not",
-            ),
+            restore: Restorability::NotChecked("no broker reports a bucket"),
         };
         // An unknown time is the minimum.
         let mut until_ms = Some(i64::MAX);
         let mut damage = Vec::new();
         for id in metadata.brokers.into_keys() {
             let response = match self.cluster.send_to_broker(id, &request).await {
-                Ok(response) if response.error_code != ErrorCode::InvalidRequest.number() => {
-                    response
-                }
-                old_or_down => {
-                    if let Err(error) = old_or_down {
-                        report.restore = Restorability::Unknown(error.to_string());
-                    }
+                Ok(response) => response,
+                Err(error) => {
+                    report.restore = Restorability::Unknown(error.to_string());
                     until_ms = None;
                     continue;
                 }
@@ -205,7 +199,7 @@ impl Admin {
         let metadata = self.cluster.retry(async || self.cluster.metadata(Some(&[])).await).await?;
         let request = operation.request();
         for id in metadata.brokers.into_keys() {
-            // Skip a broker that is down or too old, since it does not access the bucket.
+            // Skip a broker that is down, since it does not access the bucket.
             if let Ok(response) = self.cluster.send_to_broker(id, &request).await
                 && let LastError(Some(reason)) = LastError::of(&response)
             {

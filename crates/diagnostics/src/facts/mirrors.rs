@@ -27,7 +27,7 @@ pub struct MirrorFacts {
 
 /// Fills [`Facts::mirrors`].
 pub(super) async fn add(admin: &Admin, facts: &mut Facts) {
-    if !admin.supports_mirrors().await.is_ok_and(|it| it) {
+    if !admin.is_klamm().await.is_ok_and(|it| it) {
         return;
     }
     match admin.describe_mirrors(None, true).await {

@@ -70,7 +70,7 @@ impl Stamps {
         fields.add(Tag::Stamps, writer.into_bytes());
     }
 
-    /// Returns the stamps in a message's fields. Versions before 0.4.0 send none.
+    /// Returns the stamps in a message's fields, if it has any.
     pub fn of(fields: &TaggedFields) -> Option<Self> {
         let read_optional = |reader: &mut Reader| match reader.bool()? {
             true => DiskStamp::read(reader).map(Some),

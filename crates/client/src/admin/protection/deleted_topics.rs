@@ -9,9 +9,9 @@ use wire::{
     AlterDeletedTopicRequest, DescribeLogDirsRequest, ErrorCode, ListDeletedTopicsRequest, Uuid,
 };
 
-use super::{Admin, DeletedTopicOperation, Object, ObjectKind};
+use super::{DeletedTopicOperation, Object, ObjectKind};
 use crate::admin::{ConfigResource, OffsetSpec};
-use crate::{Error, Isolation, TopicPartition};
+use crate::{Admin, Error, Isolation, TopicPartition};
 
 /// The topics that can be undeleted.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ impl Admin {
     }
 
     async fn list_deleted(&self, topic_id: Uuid) -> Result<DeletedTopics, Error> {
-        if !self.supports_protection().await? {
+        if !self.is_klamm().await? {
             return Ok(DeletedTopics::default());
         }
         let request = ListDeletedTopicsRequest { topic_id, ..Default::default() };

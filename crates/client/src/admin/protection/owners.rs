@@ -8,8 +8,8 @@ use wire::{
     ErrorCode, Str,
 };
 
-use super::{Admin, Change, Claim, Object, ObjectKind, Owner, Ownership};
-use crate::Error;
+use super::{Change, Claim, Object, ObjectKind, Owner, Ownership};
+use crate::{Admin, Error};
 
 const CLAIMS_PER_REQUEST: usize = 1000;
 
@@ -30,7 +30,7 @@ impl Admin {
 
     /// Returns why the brokers would refuse a change by the [current actor](crate::actor), if they would.
     pub async fn refusal(&self, object: &Object, change: Change) -> Result<Option<String>, Error> {
-        if !self.supports_protection().await? {
+        if !self.is_klamm().await? {
             return Ok(None);
         }
         Ok(self
@@ -87,7 +87,7 @@ impl Admin {
         &self,
         request: &DescribeOwnersRequest,
     ) -> Result<BTreeMap<Object, Ownership>, Error> {
-        if !self.supports_protection().await? {
+        if !self.is_klamm().await? {
             return Ok(BTreeMap::new());
         }
         Ok(parse(&self.describe_owners(request, 0).await?))
@@ -97,7 +97,7 @@ impl Admin {
         &self,
         request: &DescribeOwnersRequest,
     ) -> Result<Option<DescribeOwnersResponse>, Error> {
-        if !self.supports_protection().await? {
+        if !self.is_klamm().await? {
             return Ok(None);
         }
         let version = self.send_claims(&[]).await?.metadata_version;
