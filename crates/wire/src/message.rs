@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::ApiKey;
-use crate::codec::{DecodeError, EncodeError, Reader, Writer};
+use crate::codec::{DecodeError, EncodeError, Reader, Str, Writer};
 
 /// A versioned value: a request, a response, a header, or a record's key or value.
 pub trait Message: Sized {
@@ -53,8 +53,19 @@ pub trait Request: Message {
 
 /// A response message.
 pub trait Response: Message {
-    /// The response's API.
     const API_KEY: ApiKey;
+
+    /// Returns every error code, including those that mean success, with its message. The
+    /// response's own code comes first if it has one, and each item's before those of its parts.
+    fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)>;
+
+    /// Like [`Self::errors`], without the messages.
+    fn error_codes(&self) -> impl Iterator<Item = i16> {
+        self.errors().map(|(code, _)| code)
+    }
+
+    /// Sets the throttle time, if the response has the field.
+    fn set_throttle_time(&mut self, _ms: i32) {}
 }
 
 /// Implements [`Message`] with the generated struct's `read` and `write`.
@@ -96,13 +107,3 @@ macro_rules! request {
     };
 }
 pub(crate) use request;
-
-/// Implements [`Response`].
-macro_rules! response {
-    ($name:ident, $api:ident) => {
-        impl crate::Response for $name {
-            const API_KEY: crate::ApiKey = crate::ApiKey::$api;
-        }
-    };
-}
-pub(crate) use response;

@@ -38,7 +38,6 @@ use context::RequestContext;
 pub(crate) use context::{Apis, ConnectionContext};
 pub(crate) use forward::framed;
 pub(crate) use pipeline::start;
-use response::ErrorCodes;
 pub use settings::LogLevels;
 use wire::frame;
 use wire::{ApiKey, ErrorCode, Reader, Response, Str};
@@ -227,7 +226,6 @@ fn handle_decoded<R, F>(
 ) -> LocalFuture<Reply>
 where
     R: Rule + 'static,
-    R::Response: ErrorCodes,
     F: Future<Output = R::Response> + 'static,
 {
     let mut bytes = body.frame.freeze();
@@ -245,7 +243,7 @@ where
             Box::pin(async move {
                 let mut response = response_future.await;
                 if is_audited {
-                    ctx.audit_first_error(&mut response.codes());
+                    ctx.audit_first_error(&mut response.error_codes());
                 }
                 if let Some(amend) = amend {
                     amend(&mut response, &ctx);

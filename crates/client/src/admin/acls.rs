@@ -31,13 +31,7 @@ impl Admin {
     /// The ACLs that a filter selects, sorted. Those with codes from a newer version are left out.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, Error> {
         let request = filter!(DescribeAclsRequest, filter);
-        let response =
-            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
-        Error::check(
-            response.error_code,
-            || "cannot list ACLs".to_owned(),
-            response.error_message.as_ref(),
-        )?;
+        let response = self.call(&request, "cannot list ACLs").await?;
         let mut acls = Vec::new();
         for resource in &response.resources {
             acls.extend(resource.acls.iter().filter_map(|it| {
@@ -83,27 +77,19 @@ impl Admin {
 
     /// Deletes the ACLs that the filters select, and returns them.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Acl>, Error> {
+        if filters.is_empty() {
+            return Ok(Vec::new());
+        }
         let filters = filters.iter().map(|it| filter!(DeleteAclsFilter, it)).collect();
         let request = DeleteAclsRequest { filters, ..Default::default() };
-        self.retry_non_idempotent(async || {
-            let mut deleted = Vec::new();
-            let context = || "cannot delete ACLs".to_owned();
-            for result in self.cluster.send_to_any(&request).await?.filter_results {
-                Error::check(result.error_code, context, result.error_message.as_ref())?;
-                for it in result.matching_acls {
-                    Error::check(it.error_code, context, it.error_message.as_ref())?;
-                    let codes =
-                        [it.resource_type, it.pattern_type, it.operation, it.permission_type];
-                    deleted.extend(Acl::from_parts(
-                        codes,
-                        [&it.resource_name, &it.principal, &it.host],
-                    ));
-                }
-            }
-            deleted.sort();
-            deleted.dedup();
-            Ok(deleted)
-        })
-        .await
+        let response = self.call_non_idempotent(&request, "cannot delete ACLs").await?;
+        let mut deleted = Vec::new();
+        for it in response.filter_results.iter().flat_map(|result| &result.matching_acls) {
+            let codes = [it.resource_type, it.pattern_type, it.operation, it.permission_type];
+            deleted.extend(Acl::from_parts(codes, [&it.resource_name, &it.principal, &it.host]));
+        }
+        deleted.sort();
+        deleted.dedup();
+        Ok(deleted)
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use wire::{DescribeClusterRequest, DescribeLogDirsRequest};
 
 use super::Admin;
+use super::call::Target;
 use crate::TopicPartition;
 use crate::error::Error;
 
@@ -45,47 +46,34 @@ pub struct LogDirDescription {
 
 impl Admin {
     /// Describes the cluster and its live brokers.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let body = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "the cluster".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                let brokers = response.brokers.iter().filter(|broker| !broker.is_fenced);
-                let mut brokers: Vec<_> = brokers
-                    .map(|broker| BrokerDescription {
-                        id: broker.broker_id,
-                        address: format!("{}:{}", broker.host, broker.port),
-                        rack: broker.rack.as_ref().map(ToString::to_string),
-                    })
-                    .collect();
-                brokers.sort_by_key(|broker| broker.id);
-                Ok(ClusterDescription {
-                    cluster_id: response.cluster_id.to_string(),
-                    controller: Some(response.controller_id).filter(|id| *id >= 0),
-                    brokers,
-                })
+        let response = self.call(&body, "the cluster").await?;
+        let brokers = response.brokers.iter().filter(|broker| !broker.is_fenced);
+        let mut brokers: Vec<_> = brokers
+            .map(|broker| BrokerDescription {
+                id: broker.broker_id,
+                address: format!("{}:{}", broker.host, broker.port),
+                rack: broker.rack.as_ref().map(ToString::to_string),
             })
-            .await
+            .collect();
+        brokers.sort_by_key(|broker| broker.id);
+        Ok(ClusterDescription {
+            cluster_id: response.cluster_id.to_string(),
+            controller: Some(response.controller_id).filter(|id| *id >= 0),
+            brokers,
+        })
     }
 
     /// Whether this client has the Describe permission on the cluster. Unlike a denied request,
     /// this check is not audited.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn may_describe_cluster(&self) -> Result<bool, Error> {
         let request = DescribeClusterRequest {
             endpoint_type: 1,
             include_cluster_authorized_operations: true,
             ..Default::default()
         };
-        let response =
-            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
+        let response = self.call_unchecked(&request).await?;
         Ok(response.cluster_authorized_operations & (1 << wire::acl::Operation::Describe as i32)
             != 0)
     }
@@ -96,27 +84,17 @@ impl Admin {
     /// If the broker cannot be reached, or the listener does not serve Klamm's own APIs.
     pub async fn describe_traffic(&self, id: i32) -> Result<wire::DescribeTrafficResponse, Error> {
         let body = wire::DescribeTrafficRequest { include_partitions: true, ..Default::default() };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_explicit_broker(id, &body).await?;
-                Error::check(response.error_code, || format!("the traffic of broker {id}"), None)?;
-                Ok(response)
-            })
-            .await
+        self.call_at(Target::Broker(id), &body, &format!("the traffic of broker {id}")).await
     }
 
     /// Returns the topics that do not exist, and that clients keep asking broker `id` for.
-    ///
-    /// # Errors
-    /// If the broker does not respond.
     pub async fn awaited_topics(
         &self,
         id: i32,
     ) -> Result<Vec<wire::describe_traffic::response::MissingTopic>, Error> {
         let body = wire::DescribeTrafficRequest { only_missing_topics: true, ..Default::default() };
-        let response = self.cluster.send_to_explicit_broker(id, &body).await?;
-        Error::check(response.error_code, || format!("the clients of broker {id}"), None)?;
-        Ok(response.missing_topics)
+        let context = format!("the clients of broker {id}");
+        Ok(self.attempt(Target::Broker(id), &body, &context).await?.missing_topics)
     }
 
     /// Describes the log directories of broker `id`.

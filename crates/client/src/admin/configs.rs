@@ -7,12 +7,10 @@ use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::DescribeConfigsResourceResult;
 use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
 use wire::queue::Lineage;
-use wire::{
-    DescribeConfigsRequest, ErrorCode, IncrementalAlterConfigsRequest, Str, Tag, TaggedFields,
-};
+use wire::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, Str, Tag, TaggedFields};
 
 use super::Admin;
-use super::topics::missing_result;
+use super::call::Target;
 use crate::error::Error;
 
 /// Maximum topics per DescribeConfigs request. The response has about forty settings for each.
@@ -38,6 +36,14 @@ impl ConfigResource {
             Self::Broker(_) => 4,
             Self::BrokerLogger(_) => 8,
             Self::Group(_) => 32,
+        }
+    }
+
+    fn target(&self) -> Target {
+        match self {
+            // A broker knows only its own settings.
+            Self::Broker(Some(id)) | Self::BrokerLogger(id) => Target::Broker(*id),
+            Self::Broker(None) | Self::Topic(_) | Self::Group(_) => Target::Any,
         }
     }
 
@@ -145,7 +151,7 @@ impl Admin {
     /// Returns the settings of `resource`, by key.
     ///
     /// # Errors
-    /// If the broker returns an error, such as [`ErrorCode::UnknownTopicOrPartition`].
+    /// If the broker returns an error, such as [`wire::ErrorCode::UnknownTopicOrPartition`].
     pub async fn describe_configs(
         &self,
         resource: &ConfigResource,
@@ -202,32 +208,8 @@ impl Admin {
             include_synonyms: with_documentation,
             ..Default::default()
         };
-        let result = self
-            .cluster
-            .retry(async || {
-                let response = match resource {
-                    // A broker knows only its own settings.
-                    ConfigResource::Broker(Some(id)) | ConfigResource::BrokerLogger(id) => {
-                        self.cluster.send_to_explicit_broker(*id, &body).await?
-                    }
-                    ConfigResource::Broker(None)
-                    | ConfigResource::Topic(_)
-                    | ConfigResource::Group(_) => self.cluster.send_to_any(&body).await?,
-                };
-                let result = response.results.into_iter().next();
-                let result = result.ok_or_else(|| missing_result(&resource.to_string()))?;
-                let context = || resource.to_string();
-                let checked =
-                    Error::check(result.error_code, context, result.error_message.as_ref());
-                match checked {
-                    Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                        Ok(Err(error))
-                    }
-                    other => other.map(|()| Ok(result)),
-                }
-            })
-            .await??;
-        Ok(result)
+        let mut response = self.call_at(resource.target(), &body, &resource.to_string()).await?;
+        Ok(response.results.remove(0))
     }
 
     /// Returns the settings that a group overrides.
@@ -239,9 +221,6 @@ impl Admin {
     }
 
     /// Returns the settings of each topic, by key. Unknown topics are omitted.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn describe_topic_configs(
         &self,
         topics: &[String],
@@ -256,8 +235,7 @@ impl Admin {
             });
             let body =
                 DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-            let response =
-                self.cluster.retry(async || self.cluster.send_to_any(&body).await).await?;
+            let response = self.call_unchecked(&body).await?;
             for result in response.results.into_iter().filter(|result| result.error_code == 0) {
                 let settings = result.configs.into_iter().map(config_entry).collect();
                 by_topic.insert(result.resource_name.to_string(), settings);
@@ -270,7 +248,7 @@ impl Admin {
     /// default.
     ///
     /// # Errors
-    /// If the broker returns an error, such as [`ErrorCode::InvalidConfig`].
+    /// If the broker returns an error, such as [`wire::ErrorCode::InvalidConfig`].
     pub async fn alter_configs(
         &self,
         resource: &ConfigResource,
@@ -295,29 +273,7 @@ impl Admin {
             validate_only,
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = match resource {
-                    ConfigResource::Broker(Some(id)) | ConfigResource::BrokerLogger(id) => {
-                        self.cluster.send_to_explicit_broker(*id, &body).await?
-                    }
-                    ConfigResource::Broker(None)
-                    | ConfigResource::Topic(_)
-                    | ConfigResource::Group(_) => self.cluster.send_to_any(&body).await?,
-                };
-                let context = || resource.to_string();
-                let result =
-                    response.responses.first().ok_or_else(|| missing_result(&context()))?;
-                let checked =
-                    Error::check(result.error_code, context, result.error_message.as_ref());
-                match checked {
-                    Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                        Ok(Err(error))
-                    }
-                    other => other.map(Ok),
-                }
-            })
-            .await?
+        self.call_at(resource.target(), &body, &resource.to_string()).await.map(drop)
     }
 }
 

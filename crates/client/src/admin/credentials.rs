@@ -43,17 +43,15 @@ impl Admin {
     ) -> Result<Vec<CredentialInfo>, Error> {
         let users = user.map(|name| vec![UserName { name: name.into(), ..Default::default() }]);
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
-        let response =
-            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
-        let context = || "cannot list users".to_owned();
-        Error::check(response.error_code, context, response.error_message.as_ref())?;
+        let context = "cannot list users";
+        let response = self.call_batch(&request, context).await?;
         let mut credentials = Vec::new();
         for result in response
             .results
             .iter()
             .filter(|it| it.error_code != ErrorCode::ResourceNotFound.number())
         {
-            Error::check(result.error_code, context, result.error_message.as_ref())?;
+            Error::check(result.error_code, || context.to_owned(), result.error_message.as_ref())?;
             credentials.extend(result.credential_infos.iter().filter_map(|it| {
                 Some(CredentialInfo {
                     user: result.user.to_string(),
@@ -69,8 +67,7 @@ impl Admin {
     pub async fn static_user_warning(&self, user: &str) -> Result<Option<String>, Error> {
         let users = Some(vec![UserName { name: user.into(), ..Default::default() }]);
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
-        let response =
-            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
+        let response = self.call_unchecked(&request).await?;
         let warning = response.results.iter().find_map(|it| it.unknown.get(Tag::StaticUser));
         Ok(warning.map(|it| String::from_utf8_lossy(it).into_owned()))
     }
@@ -93,7 +90,7 @@ impl Admin {
         };
         let request =
             AlterUserScramCredentialsRequest { upsertions: vec![upsertion], ..Default::default() };
-        self.cluster.retry(async || self.alter_credentials(&request).await).await
+        self.call(&request, &format!("user {user:?}")).await.map(drop)
     }
 
     /// Deletes a credential. Returns whether it existed.
@@ -105,19 +102,9 @@ impl Admin {
         };
         let request =
             AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
-        match self.retry_non_idempotent(async || self.alter_credentials(&request).await).await {
+        match self.call_non_idempotent(&request, &format!("user {user:?}")).await {
             Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => Ok(false),
-            result => result.map(|()| true),
+            result => result.map(|_| true),
         }
-    }
-
-    async fn alter_credentials(
-        &self,
-        request: &AlterUserScramCredentialsRequest,
-    ) -> Result<(), Error> {
-        let results = self.cluster.send_to_any(request).await?.results;
-        results.iter().try_for_each(|it| {
-            Error::check(it.error_code, || format!("user {:?}", it.user), it.error_message.as_ref())
-        })
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use wire::update_features::request::FeatureUpdateKey;
-use wire::{ApiVersionsRequest, DescribeBrokersRequest, Str, UpdateFeaturesRequest};
+use wire::{
+    ApiVersionsRequest, ApiVersionsResponse, DescribeBrokersRequest, Str, UpdateFeaturesRequest,
+};
 
 use super::Admin;
 use crate::error::Error;
@@ -41,52 +43,40 @@ pub enum UpgradeType {
 
 impl Admin {
     /// Describes every feature that is finalized or supported by a broker, by name.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn features(&self) -> Result<BTreeMap<String, FeatureDescription>, Error> {
-        let api_versions = ApiVersionsRequest {
-            client_software_name: Str::from_static("klamm"),
-            client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
-            ..Default::default()
-        };
-        self.cluster
-            .retry(async || {
-                let brokers = self.cluster.send_to_any(&DescribeBrokersRequest::default()).await?;
-                let context = || "the brokers".to_owned();
-                Error::check(brokers.error_code, context, brokers.error_message.as_ref())?;
-                let response = self.cluster.send_to_any(&api_versions).await?;
-                Error::check(response.error_code, || "the features".to_owned(), None)?;
-                let mut features: BTreeMap<String, FeatureDescription> = BTreeMap::new();
-                for feature in &response.finalized_features {
-                    let description = features.entry(feature.name.to_string()).or_default();
-                    description.finalized = feature.max_version_level;
-                }
-                let supported = brokers.brokers.iter().flat_map(|broker| &broker.features);
-                for feature in supported {
-                    features.entry(feature.name.to_string()).or_default();
-                }
-                for (name, description) in &mut features {
-                    description.brokers.extend(brokers.brokers.iter().map(|broker| {
-                        let range = broker.features.iter().find(|it| *it.name == **name);
-                        (broker.broker_id, range.map(|it| (it.min_level, it.max_level)))
-                    }));
-                }
-                Ok(features)
-            })
-            .await
+        let brokers = self.call(&DescribeBrokersRequest::default(), "the brokers").await?;
+        let response = self.api_versions().await?;
+        let mut features: BTreeMap<String, FeatureDescription> = BTreeMap::new();
+        for feature in &response.finalized_features {
+            let description = features.entry(feature.name.to_string()).or_default();
+            description.finalized = feature.max_version_level;
+        }
+        let supported = brokers.brokers.iter().flat_map(|broker| &broker.features);
+        for feature in supported {
+            features.entry(feature.name.to_string()).or_default();
+        }
+        for (name, description) in &mut features {
+            description.brokers.extend(brokers.brokers.iter().map(|broker| {
+                let range = broker.features.iter().find(|it| *it.name == **name);
+                (broker.broker_id, range.map(|it| (it.min_level, it.max_level)))
+            }));
+        }
+        Ok(features)
     }
 
     /// Whether the cluster is Klamm, and not Kafka. Unlike [`Self::features`], this works on every listener.
     pub async fn is_klamm(&self) -> Result<bool, Error> {
+        let features = self.api_versions().await?.finalized_features;
+        Ok(features.iter().any(|it| it.name == "klamm.metadata.version"))
+    }
+
+    async fn api_versions(&self) -> Result<ApiVersionsResponse, Error> {
         let request = ApiVersionsRequest {
             client_software_name: Str::from_static("klamm"),
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
             ..Default::default()
         };
-        let response =
-            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
-        Ok(response.finalized_features.iter().any(|it| it.name == "klamm.metadata.version"))
+        self.call(&request, "the features").await
     }
 
     /// Finalizes a new level of a feature. With `validate_only`, only checks that the update is
@@ -118,13 +108,7 @@ impl Admin {
             validate_only,
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "feature update failed".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())
-            })
-            .await
+        self.call(&body, "feature update failed").await.map(drop)
     }
 }
 

@@ -92,11 +92,7 @@ impl Admin {
     async fn describe_consumer_group(&self, group: &str) -> Result<GroupDescription, Error> {
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-        let (coordinator, response) = self
-            .call_coordinator(group, &request, |it| {
-                it.groups.first().map(|it| (it.error_code, &it.error_message))
-            })
-            .await?;
+        let (coordinator, response) = self.call_coordinator(group, &request).await?;
         let described = &response.groups[0];
         let members = described.members.iter().map(|member| MemberDescription {
             id: member.member_id.to_string(),
@@ -124,11 +120,7 @@ impl Admin {
     async fn describe_streams_group(&self, group: &str) -> Result<GroupDescription, Error> {
         let request =
             StreamsGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-        let (coordinator, response) = self
-            .call_coordinator(group, &request, |it| {
-                it.groups.first().map(|it| (it.error_code, &it.error_message))
-            })
-            .await?;
+        let (coordinator, response) = self.call_coordinator(group, &request).await?;
         let described = &response.groups[0];
         let subtopologies =
             described.topology.iter().flat_map(|it| it.subtopologies.iter().flatten());

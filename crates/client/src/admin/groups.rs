@@ -9,7 +9,7 @@ use wire::{
     ResetGroupOffsetsRequest, ResetGroupOffsetsResponse,
 };
 
-use super::topics::missing_result;
+use super::call::{check_outermost, is_unknown_topic};
 use super::{Admin, GroupKind};
 use crate::TopicPartition;
 use crate::error::Error;
@@ -89,9 +89,6 @@ pub struct ResetOutcome {
 
 impl Admin {
     /// Lists the groups of all brokers, sorted by ID.
-    ///
-    /// # Errors
-    /// If a broker does not respond.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>, Error> {
         self.cluster
             .retry(async || {
@@ -124,45 +121,34 @@ impl Admin {
         group: &str,
     ) -> Result<Option<GroupDescription>, Error> {
         let body = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
-        let timeout = self.cluster.options().request_timeout;
-        let context = || format!("group {group}");
-        self.cluster
-            .retry(async || {
-                let coordinator = self.cluster.coordinator(group).await?;
-                let response = self.cluster.send_to_coordinator(group, &body, timeout).await?;
-                let result =
-                    response.groups.into_iter().next().ok_or_else(|| missing_result(&context()))?;
-                if result.error_code == ErrorCode::GroupIdNotFound.number() {
-                    return Ok(None);
-                }
-                Error::check(result.error_code, context, result.error_message.as_ref())?;
-                // Before version 6, an unknown group is reported with the state `Dead`.
-                if result.group_state == "Dead" {
-                    return Ok(None);
-                }
-                let is_consumer = result.protocol_type == "consumer";
-                let members = result.members.iter().map(|member| MemberDescription {
-                    id: member.member_id.to_string(),
-                    instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
-                    client_id: member.client_id.to_string(),
-                    host: member.client_host.to_string(),
-                    partitions: match is_consumer {
-                        true => {
-                            decode_assignment(member.member_assignment.clone()).unwrap_or_default()
-                        }
-                        false => Vec::new(),
-                    },
-                });
-                Ok(Some(GroupDescription {
-                    kind: GroupKind::Classic,
-                    state: result.group_state.to_string(),
-                    protocol_type: result.protocol_type.to_string(),
-                    protocol: result.protocol_data.to_string(),
-                    coordinator,
-                    members: members.collect(),
-                }))
-            })
-            .await
+        let (coordinator, response) = match self.call_coordinator(group, &body).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(None),
+            result => result?,
+        };
+        let result = &response.groups[0];
+        // Before version 6, an unknown group is reported with the state `Dead`.
+        if result.group_state == "Dead" {
+            return Ok(None);
+        }
+        let is_consumer = result.protocol_type == "consumer";
+        let members = result.members.iter().map(|member| MemberDescription {
+            id: member.member_id.to_string(),
+            instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            partitions: match is_consumer {
+                true => decode_assignment(member.member_assignment.clone()).unwrap_or_default(),
+                false => Vec::new(),
+            },
+        });
+        Ok(Some(GroupDescription {
+            kind: GroupKind::Classic,
+            state: result.group_state.to_string(),
+            protocol_type: result.protocol_type.to_string(),
+            protocol: result.protocol_data.to_string(),
+            coordinator,
+            members: members.collect(),
+        }))
     }
 
     /// Deletes the group and its offsets.
@@ -172,15 +158,7 @@ impl Admin {
     /// [`ErrorCode::GroupIdNotFound`].
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         let body = DeleteGroupsRequest { groups_names: vec![group.into()], ..Default::default() };
-        let timeout = self.cluster.options().request_timeout;
-        let context = || format!("group {group}");
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_coordinator(group, &body, timeout).await?;
-                let result = response.results.first().ok_or_else(|| missing_result(&context()))?;
-                Error::check(result.error_code, context, result.error_message.as_ref())
-            })
-            .await
+        self.call_coordinator(group, &body).await.map(drop)
     }
 
     /// Resets committed offsets with a private Klamm API, creating the group if necessary. The
@@ -204,10 +182,11 @@ impl Admin {
     ) -> Result<Option<ResetOutcome>, Error> {
         let body = Self::reset_request(reset);
         let attempt = async || match self.reset_once(&reset.group, &body).await {
-            Err(Error::Disconnected { is_private: true, .. }) => Ok(Ok(None)),
-            other => other.map(|outcome| outcome.map(Some)),
+            Err(Error::Disconnected { is_private: true, .. }) => Ok(None),
+            other => other.map(Some),
         };
-        self.cluster.retry(attempt).await?
+        let response = self.retry_unless(is_unknown_topic, attempt).await?;
+        response.as_ref().map(reset_outcome).transpose()
     }
 
     fn reset_request(reset: &GroupReset) -> ResetGroupOffsetsRequest {
@@ -280,24 +259,18 @@ impl Admin {
         group: &str,
         body: &ResetGroupOffsetsRequest,
     ) -> Result<ResetOutcome, Error> {
-        self.cluster.retry(async || self.reset_once(group, body).await).await?
+        let attempt = async || self.reset_once(group, body).await;
+        reset_outcome(&self.retry_unless(is_unknown_topic, attempt).await?)
     }
 
-    /// Returns an error that is not to be retried as the inner one.
     async fn reset_once(
         &self,
         group: &str,
         body: &ResetGroupOffsetsRequest,
-    ) -> Result<Result<ResetOutcome, Error>, Error> {
+    ) -> Result<ResetGroupOffsetsResponse, Error> {
         let timeout = self.cluster.options().request_timeout;
-        let context = || format!("group {group}");
         let response = self.cluster.send_to_coordinator(group, body, timeout).await?;
-        match Error::check(response.error_code, context, response.error_message.as_ref()) {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                Ok(Err(error))
-            }
-            other => other.map(|()| reset_outcome(&response)),
-        }
+        check_outermost(response, &format!("group {group}"))
     }
 }
 

@@ -212,32 +212,27 @@ impl Admin {
     /// If a broker does not exist, or no broker responds.
     pub async fn restart_check(&self, brokers: &[i32]) -> Result<RestartCheckResult, Error> {
         let body = RestartCheckRequest { broker_ids: brokers.to_vec(), ..Default::default() };
-        let context = || "restart check".to_owned();
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                let impacts = response.impacts.iter().map(|impact| RestartImpact {
-                    kind: match impact.kind {
-                        0 => ImpactKind::DataLoss,
-                        1 => ImpactKind::Unavailable,
-                        2 => ImpactKind::UnderMinIsr,
-                        3 => ImpactKind::Quorum,
-                        _ => ImpactKind::Unknown,
-                    },
-                    is_accepted: impact.is_accepted,
-                    partitions: impact
-                        .topics
-                        .iter()
-                        .flat_map(|topic| {
-                            let name = &*topic.name;
-                            topic.partitions.iter().map(move |it| TopicPartition::new(name, *it))
-                        })
-                        .collect(),
-                });
-                Ok(RestartCheckResult { is_ok: response.is_ok, impacts: impacts.collect() })
-            })
-            .await
+
+        let response = self.call(&body, "restart check").await?;
+        let impacts = response.impacts.iter().map(|impact| RestartImpact {
+            kind: match impact.kind {
+                0 => ImpactKind::DataLoss,
+                1 => ImpactKind::Unavailable,
+                2 => ImpactKind::UnderMinIsr,
+                3 => ImpactKind::Quorum,
+                _ => ImpactKind::Unknown,
+            },
+            is_accepted: impact.is_accepted,
+            partitions: impact
+                .topics
+                .iter()
+                .flat_map(|topic| {
+                    let name = &*topic.name;
+                    topic.partitions.iter().map(move |it| TopicPartition::new(name, *it))
+                })
+                .collect(),
+        });
+        Ok(RestartCheckResult { is_ok: response.is_ok, impacts: impacts.collect() })
     }
 
     /// Acquires the disruption lease for `broker`. Succeeds again for the current holder.
@@ -273,9 +268,6 @@ impl Admin {
     }
 
     /// Returns the current lease, if one is held.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn lease(&self) -> Result<Option<LeaseDescription>, Error> {
         self.lease_request(LeaseOperation::Describe, -1, "", 0).await
     }
@@ -294,14 +286,7 @@ impl Admin {
             ttl_ms,
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "the disruption lease".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                Ok(parse_lease(&response))
-            })
-            .await
+        Ok(parse_lease(&self.call(&body, "the disruption lease").await?))
     }
 
     /// Starts or cancels a drain. The drain runs in the background, and [`Admin::describe_brokers`]
@@ -333,13 +318,7 @@ impl Admin {
     }
 
     async fn send_drain(&self, body: &DrainBrokerRequest) -> Result<(), Error> {
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(body).await?;
-                let context = || format!("broker {}", body.broker_id);
-                Error::check(response.error_code, context, response.error_message.as_ref())
-            })
-            .await
+        self.call(body, &format!("broker {}", body.broker_id)).await.map(drop)
     }
 
     /// Excludes a broker from new replica assignments, or includes it again.
@@ -348,44 +327,22 @@ impl Admin {
     /// If the broker does not exist, or no broker responds.
     pub async fn cordon_broker(&self, id: i32, is_cordoned: bool) -> Result<(), Error> {
         let body = CordonBrokerRequest { broker_id: id, is_cordoned, ..Default::default() };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || format!("broker {id}");
-                Error::check(response.error_code, context, response.error_message.as_ref())
-            })
-            .await
+        self.call(&body, &format!("broker {id}")).await.map(drop)
     }
 
     /// Returns the state, load and drain progress of all registered brokers.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn describe_brokers(&self) -> Result<Vec<BrokerDetails>, Error> {
-        let body = DescribeBrokersRequest::default();
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "the brokers".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                Ok(response.brokers.iter().map(parse_broker_details).collect())
-            })
-            .await
+        let response = self.call(&DescribeBrokersRequest::default(), "the brokers").await?;
+        Ok(response.brokers.iter().map(parse_broker_details).collect())
     }
 
     /// Returns the balancer's current plan.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn balance_plan(&self) -> Result<BalancePlan, Error> {
         self.balance_request(BalanceOperation::Describe).await
     }
 
     /// Runs the balancer until its plan is complete, or with `enable` false, stops it from starting
     /// new moves. It runs in the background, and [`Admin::balance_plan`] reports its progress.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn balance(&self, enable: bool) -> Result<BalancePlan, Error> {
         self.balance_request(if enable { BalanceOperation::Start } else { BalanceOperation::Stop })
             .await
@@ -393,14 +350,7 @@ impl Admin {
 
     async fn balance_request(&self, operation: BalanceOperation) -> Result<BalancePlan, Error> {
         let body = BalanceClusterRequest { operation: operation.code(), ..Default::default() };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "balancing".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                Ok(parse_balance_plan(&response))
-            })
-            .await
+        Ok(parse_balance_plan(&self.call(&body, "balancing").await?))
     }
 
     /// Unregisters a broker that is stopped and has no replicas. If `epoch` is given, it must match
@@ -411,18 +361,10 @@ impl Admin {
     pub async fn unregister_broker(&self, id: i32, epoch: Option<i64>) -> Result<(), Error> {
         let expected_epoch = epoch.unwrap_or(-1);
         let body = ForgetBrokerRequest { broker_id: id, expected_epoch, ..Default::default() };
-        self.retry_non_idempotent(async || {
-            let response = self.cluster.send_to_any(&body).await?;
-            let context = || "cannot unregister the broker".to_owned();
-            Error::check(response.error_code, context, response.error_message.as_ref())
-        })
-        .await
+        self.call_non_idempotent(&body, "cannot unregister the broker").await.map(drop)
     }
 
     /// Validates topic or broker settings without applying them.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn validate_config(
         &self,
         is_topic: bool,
@@ -438,19 +380,13 @@ impl Admin {
             configs: configs.collect(),
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "the settings".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                let problems = response.errors.iter().map(|problem| ConfigProblem {
-                    key: problem.name.to_string(),
-                    message: problem.message.to_string(),
-                    hint: problem.hint.as_ref().map(ToString::to_string),
-                });
-                Ok(problems.collect())
-            })
-            .await
+        let response = self.call(&body, "the settings").await?;
+        let problems = response.errors.iter().map(|problem| ConfigProblem {
+            key: problem.name.to_string(),
+            message: problem.message.to_string(),
+            hint: problem.hint.as_ref().map(ToString::to_string),
+        });
+        Ok(problems.collect())
     }
 }
 

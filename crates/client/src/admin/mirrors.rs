@@ -3,9 +3,7 @@
 use wire::alter_mirror::request::MirrorSetting;
 pub use wire::describe_mirrors::response::{DescribedMirror, MirrorProblem};
 pub use wire::mirror::{MirrorOperation, MirrorSpec, MirrorState, ProblemReason};
-use wire::{
-    AlterMirrorRequest, AlterMirrorResponse, DescribeMirrorsRequest, DescribeMirrorsResponse, Str,
-};
+use wire::{AlterMirrorRequest, AlterMirrorResponse, DescribeMirrorsRequest, Str};
 
 use super::Admin;
 use crate::Error;
@@ -86,16 +84,11 @@ impl Admin {
         request: &AlterMirrorRequest,
         is_idempotent: bool,
     ) -> Result<AlterMirrorResponse, Error> {
-        let send = async || {
-            let response = self.cluster.send_to_any(request).await?;
-            let context = || format!("mirror {}", request.name);
-            Error::check(response.error_code, context, response.error_message.as_ref())?;
-            Ok(response)
-        };
+        let context = format!("mirror {}", request.name);
         if is_idempotent {
-            self.cluster.retry(send).await
+            self.call(request, &context).await
         } else {
-            self.retry_non_idempotent(send).await
+            self.call_non_idempotent(request, &context).await
         }
     }
 
@@ -109,8 +102,8 @@ impl Admin {
             former_source: Some(source_id.into()),
             ..Default::default()
         };
-        Ok(Some(self.send_describe_mirrors(&request).await?.former_mirror)
-            .filter(|record| !record.is_empty()))
+        let record = self.call(&request, "cannot describe mirrors").await?.former_mirror;
+        Ok(if record.is_empty() { None } else { Some(record) })
     }
 
     /// Describes all mirrors, or the one with this name if it exists.
@@ -121,20 +114,6 @@ impl Admin {
     ) -> Result<Vec<DescribedMirror>, Error> {
         let name = name.map(Str::from);
         let request = DescribeMirrorsRequest { name, include_topics, ..Default::default() };
-        Ok(self.send_describe_mirrors(&request).await?.mirrors)
-    }
-
-    async fn send_describe_mirrors(
-        &self,
-        request: &DescribeMirrorsRequest,
-    ) -> Result<DescribeMirrorsResponse, Error> {
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(request).await?;
-                let context = || "cannot describe mirrors".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                Ok(response)
-            })
-            .await
+        Ok(self.call(&request, "cannot describe mirrors").await?.mirrors)
     }
 }

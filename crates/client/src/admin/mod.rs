@@ -1,13 +1,14 @@
 //! The admin client, for topics, settings, groups, offsets, brokers and cluster maintenance.
 //!
 //! Each call routes its request to the right broker, retries retriable errors for the cluster's
-//! `retry_for`, and returns plain data.
+//! `retry_for`, and returns plain data. It fails if no broker responds in that time, or with the
+//! broker's error.
 
 use crate::cluster::Cluster;
-use crate::error::Error;
 
 pub mod acls;
 pub mod brokers;
+mod call;
 pub mod configs;
 pub mod credentials;
 pub mod features;
@@ -69,23 +70,6 @@ impl Admin {
     /// Returns the underlying cluster handle.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
-    }
-
-    /// Like [`Cluster::retry`], for non-idempotent requests. Disconnects and timeouts are not
-    /// retried, because the request may have been applied.
-    async fn retry_non_idempotent<T>(
-        &self,
-        mut attempt: impl AsyncFnMut() -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        self.cluster.discover().await?;
-        self.cluster
-            .retry(async || match attempt().await {
-                Err(error @ (Error::Disconnected { .. } | Error::TimedOut { .. })) => {
-                    Ok(Err(error))
-                }
-                other => other.map(Ok),
-            })
-            .await?
     }
 
     fn timeout_ms(&self) -> i32 {

@@ -11,11 +11,11 @@ use wire::{
 };
 
 use super::Admin;
+use super::call::{Target, check_outermost};
 use crate::error::Error;
 
 /// The topic name that identifies the metadata log in quorum requests.
 const METADATA_TOPIC: &str = "__cluster_metadata";
-const ERROR_CONTEXT: &str = "the quorum";
 
 /// The members of the quorum, with their directory IDs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,9 +30,6 @@ pub struct QuorumDescription {
 
 impl Admin {
     /// Describes the quorum's voters and observers.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
         self.cluster.retry(async || self.describe_quorum_once().await).await
     }
@@ -57,15 +54,14 @@ impl Admin {
             listeners: vec![Listener { name, host: host.into(), port, ..Default::default() }],
             ..Default::default()
         };
-        let context = || format!("adding broker {id} as a voter");
+        let context = format!("adding broker {id} as a voter");
         self.cluster
             .retry(async || {
                 // The previous attempt may have succeeded and lost its response.
                 if self.describe_quorum_once().await?.voters.get(&id) == Some(&directory) {
                     return Ok(());
                 }
-                let response = self.cluster.send_to_any(&body).await?;
-                Error::check(response.error_code, context, response.error_message.as_ref())
+                self.attempt(Target::Any, &body, &context).await.map(drop)
             })
             .await
     }
@@ -75,7 +71,7 @@ impl Admin {
     /// # Errors
     /// If it is the last voter, or no broker responds.
     pub async fn remove_voter(&self, id: i32) -> Result<(), Error> {
-        let context = || format!("removing broker {id} as a voter");
+        let context = format!("removing broker {id} as a voter");
         self.cluster
             .retry(async || {
                 let voters = self.describe_quorum_once().await?.voters;
@@ -86,8 +82,7 @@ impl Admin {
                     voter_directory_id: *directory,
                     ..Default::default()
                 };
-                let response = self.cluster.send_to_any(&body).await?;
-                Error::check(response.error_code, context, response.error_message.as_ref())
+                self.attempt(Target::Any, &body, &context).await.map(drop)
             })
             .await
     }
@@ -114,9 +109,6 @@ impl Admin {
             ..Default::default()
         };
         let body = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-        let response = self.cluster.send_to_any(&body).await?;
-        let context = || ERROR_CONTEXT.to_owned();
-        Error::check(response.error_code, context, response.error_message.as_ref())?;
-        Ok(response)
+        check_outermost(self.cluster.send_to_any(&body).await?, "the quorum")
     }
 }

@@ -26,13 +26,7 @@ impl Admin {
         });
         let request =
             DescribeClientQuotasRequest { components: components.collect(), ..Default::default() };
-        let response =
-            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
-        Error::check(
-            response.error_code,
-            || "cannot list quotas".to_owned(),
-            response.error_message.as_ref(),
-        )?;
+        let response = self.call(&request, "cannot list quotas").await?;
         let entries = response.entries.into_iter().flatten().map(|entry| {
             let entity = entry.entity.iter().map(|it| {
                 (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned))
@@ -65,17 +59,6 @@ impl Admin {
         let entry =
             EntryData { entity: entity.collect(), ops: ops.collect(), ..Default::default() };
         let request = AlterClientQuotasRequest { entries: vec![entry], ..Default::default() };
-        self.cluster
-            .retry(async || {
-                let entries = self.cluster.send_to_any(&request).await?.entries;
-                entries.iter().try_for_each(|it| {
-                    Error::check(
-                        it.error_code,
-                        || "cannot change quotas".to_owned(),
-                        it.error_message.as_ref(),
-                    )
-                })
-            })
-            .await
+        self.call(&request, "cannot change quotas").await.map(drop)
     }
 }

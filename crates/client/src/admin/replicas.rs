@@ -35,9 +35,6 @@ impl Admin {
     /// Elects the preferred leaders of `partitions`. With `None`, covers all partitions and reports
     /// only those that needed an election. With `unclean`, elects the replica with the best log in
     /// leaderless partitions, which may lose records.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn elect_leaders(
         &self,
         unclean: bool,
@@ -77,32 +74,23 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                Error::check(response.error_code, || "leader election".to_owned(), None)?;
-                let mut results = ElectionResults::new();
-                for topic in &response.replica_election_results {
-                    for entry in &topic.partition_result {
-                        let partition = TopicPartition::new(&*topic.topic, entry.partition_id);
-                        let context = || partition.to_string();
-                        let result =
-                            Error::check(entry.error_code, context, entry.error_message.as_ref());
-                        let outcome = entry.error_message.as_ref().map(ToString::to_string);
-                        results.insert(partition, result.map(|()| outcome));
-                    }
-                }
-                Ok(results)
-            })
-            .await
+        let response = self.call_batch(&body, "leader election").await?;
+        let mut results = ElectionResults::new();
+        for topic in &response.replica_election_results {
+            for entry in &topic.partition_result {
+                let partition = TopicPartition::new(&*topic.topic, entry.partition_id);
+                let context = || partition.to_string();
+                let result = Error::check(entry.error_code, context, entry.error_message.as_ref());
+                let outcome = entry.error_message.as_ref().map(ToString::to_string);
+                results.insert(partition, result.map(|()| outcome));
+            }
+        }
+        Ok(results)
     }
 
     /// Starts reassigning partitions to the target replicas, preferred leader first. A target of
     /// `None` cancels a reassignment. Reassignments run in the background;
     /// [`Admin::list_reassignments`] returns the unfinished ones.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn alter_reassignments(
         &self,
         targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
@@ -124,30 +112,20 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "reassignment".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                let mut results = PartitionResults::new();
-                for topic in &response.responses {
-                    for entry in &topic.partitions {
-                        let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                        let context = || partition.to_string();
-                        let result =
-                            Error::check(entry.error_code, context, entry.error_message.as_ref());
-                        results.insert(partition, result);
-                    }
-                }
-                Ok(results)
-            })
-            .await
+        let response = self.call_batch(&body, "reassignment").await?;
+        let mut results = PartitionResults::new();
+        for topic in &response.responses {
+            for entry in &topic.partitions {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                let context = || partition.to_string();
+                let result = Error::check(entry.error_code, context, entry.error_message.as_ref());
+                results.insert(partition, result);
+            }
+        }
+        Ok(results)
     }
 
     /// Lists the reassignments in progress.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn list_reassignments(
         &self,
     ) -> Result<BTreeMap<TopicPartition, OngoingReassignment>, Error> {
@@ -156,25 +134,19 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || "reassignment".to_owned();
-                Error::check(response.error_code, context, response.error_message.as_ref())?;
-                let reassignments = response.topics.iter().flat_map(|topic| {
-                    topic.partitions.iter().map(|entry| {
-                        let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                        let entry = OngoingReassignment {
-                            replicas: entry.replicas.clone(),
-                            adding: entry.adding_replicas.clone(),
-                            removing: entry.removing_replicas.clone(),
-                        };
-                        (partition, entry)
-                    })
-                });
-                Ok(reassignments.collect())
+        let response = self.call(&body, "reassignment").await?;
+        let reassignments = response.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|entry| {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                let entry = OngoingReassignment {
+                    replicas: entry.replicas.clone(),
+                    adding: entry.adding_replicas.clone(),
+                    removing: entry.removing_replicas.clone(),
+                };
+                (partition, entry)
             })
-            .await
+        });
+        Ok(reassignments.collect())
     }
 }
 

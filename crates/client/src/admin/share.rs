@@ -10,8 +10,8 @@ use wire::describe_share_group_offsets::request::DescribeShareGroupOffsetsReques
 use wire::queue::JobCounts;
 pub use wire::queue::TOPICS_SETTING;
 use wire::{
-    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ErrorCode, Request,
-    ShareGroupDescribeRequest, Str, Tag, TaggedFields,
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ErrorCode,
+    ShareGroupDescribeRequest, Tag, TaggedFields,
 };
 
 use super::{Admin, ConfigResource, GroupDescription, MemberDescription, OffsetSpec};
@@ -43,13 +43,11 @@ impl Admin {
     ) -> Result<Option<GroupDescription>, Error> {
         let request =
             ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-        let response = self.call_coordinator(group, &request, |it| {
-            it.groups.first().map(|it| (it.error_code, &it.error_message))
-        });
-        let (coordinator, described) = match response.await {
+        let (coordinator, response) = match self.call_coordinator(group, &request).await {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(None),
-            response => response.map(|(coordinator, mut it)| (coordinator, it.groups.remove(0)))?,
+            result => result?,
         };
+        let described = &response.groups[0];
         let members = described.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
@@ -98,11 +96,9 @@ impl Admin {
             DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None, unknown };
         let request =
             DescribeShareGroupOffsetsRequest { groups: vec![all_topics], ..Default::default() };
-        let response = self.call_coordinator(group, &request, |it| {
-            it.groups.first().map(|it| (it.error_code, &it.error_message))
-        });
+        let (_, response) = self.call_coordinator(group, &request).await?;
         let mut offsets = BTreeMap::new();
-        for topic in &response.await?.1.groups[0].topics {
+        for topic in &response.groups[0].topics {
             for it in &topic.partitions {
                 let partition = TopicPartition::new(&*topic.topic_name, it.partition_index);
                 Error::check(it.error_code, || partition.to_string(), it.error_message.as_ref())?;
@@ -140,10 +136,8 @@ impl Admin {
         };
         let request =
             DescribeShareGroupOffsetsRequest { groups: vec![no_topics], ..Default::default() };
-        let response = self.call_coordinator(group, &request, |it| {
-            it.groups.first().map(|it| (it.error_code, &it.error_message))
-        });
-        Ok(pending_dead_letters(&response.await?.1.groups[0].unknown))
+        let (_, response) = self.call_coordinator(group, &request).await?;
+        Ok(pending_dead_letters(&response.groups[0].unknown))
     }
 
     /// Sets start offsets of a group without members. Creates the group if needed.
@@ -200,9 +194,8 @@ impl Admin {
             unknown: initial_ends
                 .map_or(TaggedFields::EMPTY, |_| TaggedFields::flag(Tag::Initialize)),
         };
-        let response =
-            self.call_coordinator(group, &request, |it| Some((it.error_code, &it.error_message)));
-        for topic in response.await?.1.responses {
+        let (_, response) = self.call_coordinator(group, &request).await?;
+        for topic in response.responses {
             for it in topic.partitions {
                 let context = || format!("{}-{}", topic.topic_name, it.partition_index);
                 Error::check(it.error_code, context, it.error_message.as_ref())?;
@@ -222,9 +215,7 @@ impl Admin {
             topics,
             ..Default::default()
         };
-        let (_, response) = self
-            .call_coordinator(group, &request, |it| Some((it.error_code, &it.error_message)))
-            .await?;
+        let (_, response) = self.call_coordinator(group, &request).await?;
         response.responses.iter().try_for_each(|it| {
             Error::check(it.error_code, || format!("topic {topic}"), it.error_message.as_ref())
         })
@@ -254,24 +245,5 @@ impl Admin {
             false,
         )
         .await
-    }
-
-    /// Sends a request to the group's coordinator, retrying retriable group-level errors. Returns
-    /// the coordinator and its response.
-    pub(super) async fn call_coordinator<R: Request>(
-        &self,
-        group: &str,
-        request: &R,
-        error_of: impl Fn(&R::Response) -> Option<(i16, &Option<Str>)>,
-    ) -> Result<(i32, R::Response), Error> {
-        let attempt = async || {
-            let coordinator = self.cluster.coordinator(group).await?;
-            let response = self.cluster.send_to_broker(coordinator, request).await?;
-            let (code, message) =
-                error_of(&response).unwrap_or((ErrorCode::UnknownServerError.number(), &None));
-            Error::check(code, || format!("group {group}"), message.as_ref())?;
-            Ok((coordinator, response))
-        };
-        self.cluster.retry(attempt).await
     }
 }

@@ -7,6 +7,7 @@ use wire::private::tier::{LastError, Removed, TierOperation, TierPartition, Tier
 use wire::{ErrorCode, TendTierResponse};
 
 use super::Admin;
+use super::call::check;
 use crate::TopicPartition;
 use crate::error::Error;
 
@@ -69,9 +70,9 @@ impl Admin {
 
     async fn report_with(
         &self,
-        check: impl Future<Output = Result<TendTierResponse, Error>>,
+        restore_status: impl Future<Output = Result<TendTierResponse, Error>>,
     ) -> Result<BucketReport, Error> {
-        let metadata = self.cluster.retry(async || self.cluster.metadata(Some(&[])).await).await?;
+        let metadata = self.topics(Some(&[])).await?;
         let request = TierOperation::BrokerStatus.request();
         let mut report = BucketReport {
             with_bucket: Vec::new(),
@@ -91,7 +92,7 @@ impl Admin {
                     continue;
                 }
             };
-            let status = TierStatus::of(&check_response(response, "the bucket")?);
+            let status = TierStatus::of(&check(response, "the bucket")?);
             until_ms = until_ms.min(status.uploaded_until_ms);
             match status.problem_count {
                 Some(_) => report.with_bucket.push(id),
@@ -106,7 +107,7 @@ impl Admin {
             }
             return Ok(report);
         }
-        report.restore = match check.await.map(|response| TierStatus::of(&response)) {
+        report.restore = match restore_status.await.map(|response| TierStatus::of(&response)) {
             Err(error) => Restorability::Unknown(error.to_string()),
             Ok(status) => match status.problem_count {
                 Some(0) => {
@@ -139,7 +140,7 @@ impl Admin {
         let brokers = self.cluster.metadata(Some(&[])).await?.brokers;
         let target = brokers.keys().copied().max_by_key(|id| *id == leader).unwrap_or(leader);
         let response = self.cluster.broker(target).await?.send(&request, timeout).await?;
-        check_response(response, "the bucket")
+        check(response, "the bucket")
     }
 
     /// Makes the leader read the first remote segment that ends after `from_offset` and check it
@@ -196,7 +197,7 @@ impl Admin {
 
     /// Sends a status `operation` to each broker, and returns the first error that one reports.
     async fn first_broker_error(&self, operation: TierOperation) -> Result<Option<String>, Error> {
-        let metadata = self.cluster.retry(async || self.cluster.metadata(Some(&[])).await).await?;
+        let metadata = self.topics(Some(&[])).await?;
         let request = operation.request();
         for id in metadata.brokers.into_keys() {
             // Skip a broker that is down, since it does not access the bucket.
@@ -228,15 +229,10 @@ impl Admin {
                 let request = operation(target).request();
                 let response =
                     self.cluster.broker(leader).await?.send(&request, REQUEST_TIMEOUT).await?;
-                check_response(response, &partition.to_string())
+                check(response, &partition.to_string())
             })
             .await
     }
-}
-
-fn check_response(response: TendTierResponse, context: &str) -> Result<TendTierResponse, Error> {
-    Error::check(response.error_code, || context.to_owned(), response.error_message.as_ref())?;
-    Ok(response)
 }
 
 /// Returns the problems that a status lists, and a line for those that it leaves out.

@@ -10,10 +10,11 @@ use wire::delete_topics::request::DeleteTopicState;
 use wire::metadata::request::MetadataRequestTopic;
 use wire::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    ErrorCode, MetadataRequest, Str, Uuid, WatchMetadataRequest,
+    MetadataRequest, Str, Uuid, WatchMetadataRequest,
 };
 
 use super::Admin;
+use super::call::{Target, check};
 use crate::TopicPartition;
 use crate::error::Error;
 use crate::metadata::ClusterMetadata;
@@ -61,14 +62,10 @@ pub struct CreatedTopic {
 impl Admin {
     /// Returns the topics that changed since metadata version `since`. For version 0, any topic may
     /// have changed. Requires an internal listener, and is not retried.
-    ///
-    /// # Errors
-    /// If the request fails.
     pub async fn changed_topics(&self, since: i64) -> Result<ChangedTopics, Error> {
         const TOPIC: i8 = 2;
         let body = WatchMetadataRequest { version: since, max_wait_ms: 0, ..Default::default() };
-        let response = self.cluster.send_to_any(&body).await?;
-        Error::check(response.error_code, || "the metadata".to_owned(), None)?;
+        let response = self.attempt(Target::Any, &body, "the metadata").await?;
         let (deleted, others): (Vec<_>, Vec<_>) =
             response.changed.iter().partition(|it| it.r#type == TOPIC && it.name.is_empty());
         let names = others.iter().map(|it| (it.r#type == TOPIC).then(|| it.name.to_string()));
@@ -80,17 +77,11 @@ impl Admin {
     }
 
     /// Returns the metadata of all topics, or of those in `names` that exist.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn topics(&self, names: Option<&[String]>) -> Result<ClusterMetadata, Error> {
         self.cluster.retry(async || self.cluster.metadata(names).await).await
     }
 
     /// Returns what the user may do with a topic. Unlike an attempt, this leaves no denial in the audit log.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn allowed_operations(&self, topic: &str) -> Result<BTreeSet<Operation>, Error> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic {
@@ -101,8 +92,7 @@ impl Admin {
             include_topic_authorized_operations: true,
             ..Default::default()
         };
-        let response =
-            self.cluster.retry(async || self.cluster.send_to_any(&request).await).await?;
+        let response = self.call_unchecked(&request).await?;
         let bits = response.topics.first().map_or(0, |it| it.topic_authorized_operations);
         Ok(Operation::ALL.iter().copied().filter(|it| bits & (1 << *it as i32) != 0).collect())
     }
@@ -110,7 +100,7 @@ impl Admin {
     /// Creates a topic. With `validate_only`, only checks that it can be created.
     ///
     /// # Errors
-    /// If the broker returns an error, such as [`ErrorCode::TopicAlreadyExists`].
+    /// If the broker returns an error, such as [`wire::ErrorCode::TopicAlreadyExists`].
     pub async fn create_topic(
         &self,
         topic: &NewTopic,
@@ -133,24 +123,19 @@ impl Admin {
             validate_only,
             ..Default::default()
         };
-        self.retry_non_idempotent(async || {
-            let response = self.cluster.send_to_any(&body).await?;
-            let context = || format!("topic {}", topic.name);
-            let result = response.topics.first().ok_or_else(|| missing_result(&context()))?;
-            Error::check(result.error_code, context, result.error_message.as_ref())?;
-            Ok(CreatedTopic {
-                id: result.topic_id,
-                partitions: result.num_partitions,
-                replicas: result.replication_factor,
-            })
+        let response = self.call_non_idempotent(&body, &format!("topic {}", topic.name)).await?;
+        let result = &response.topics[0];
+        Ok(CreatedTopic {
+            id: result.topic_id,
+            partitions: result.num_partitions,
+            replicas: result.replication_factor,
         })
-        .await
     }
 
     /// Deletes the topic `name` and its records.
     ///
     /// # Errors
-    /// If the broker returns an error, such as [`ErrorCode::UnknownTopicOrPartition`].
+    /// If the broker returns an error, such as [`wire::ErrorCode::UnknownTopicOrPartition`].
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         let state = DeleteTopicState { name: Some(name.into()), ..Default::default() };
         let body = DeleteTopicsRequest {
@@ -171,7 +156,7 @@ impl Admin {
     /// checkpoint.
     ///
     /// # Errors
-    /// If the broker returns an error, such as [`ErrorCode::UnknownTopicId`], or does not support
+    /// If the broker returns an error, such as [`wire::ErrorCode::UnknownTopicId`], or does not support
     /// topic IDs.
     pub async fn delete_topic_by_id(&self, id: Uuid) -> Result<(), Error> {
         let state = DeleteTopicState { name: None, topic_id: id, ..Default::default() };
@@ -196,37 +181,22 @@ impl Admin {
         legacy_body: &DeleteTopicsRequest,
         context: &str,
     ) -> Result<(), Error> {
-        let deleted = self
-            .retry_non_idempotent(async || {
-                let connection = self.cluster.any_connection().await?;
-                let version = connection.version::<DeleteTopicsRequest>(i16::MAX)?;
-                let body = if version >= TOPIC_ID_MIN_VERSION { body } else { legacy_body };
-                let timeout = self.cluster.options().request_timeout;
-                let response = connection.send_with_version(body, version, timeout).await?;
-                let result = response.responses.first().ok_or_else(|| missing_result(context))?;
-                let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
-                let checked = Error::check(
-                    result.error_code,
-                    || context.to_owned(),
-                    result.error_message.as_ref(),
-                );
-                // An unknown topic is retriable for readers, but retrying a deletion does not help.
-                match checked {
-                    Err(error) if error.code().is_some_and(|code| unknown.contains(&code)) => {
-                        Ok(Err(error))
-                    }
-                    other => other.map(Ok),
-                }
-            })
-            .await?;
+        let attempt = async || {
+            let connection = self.cluster.any_connection().await?;
+            let version = connection.version::<DeleteTopicsRequest>(i16::MAX)?;
+            let body = if version >= TOPIC_ID_MIN_VERSION { body } else { legacy_body };
+            let timeout = self.cluster.options().request_timeout;
+            check(connection.send_with_version(body, version, timeout).await?, context)
+        };
+        let deleted = self.retry_non_idempotent(attempt).await;
         self.cluster.invalidate_cache();
-        deleted
+        deleted.map(drop)
     }
 
     /// Increases the partition count of topic `name` to `count`.
     ///
     /// # Errors
-    /// If the broker returns an error, such as [`ErrorCode::InvalidPartitions`] if the topic
+    /// If the broker returns an error, such as [`wire::ErrorCode::InvalidPartitions`] if the topic
     /// already has at least that many.
     pub async fn create_partitions(
         &self,
@@ -241,30 +211,13 @@ impl Admin {
             validate_only,
             ..Default::default()
         };
-        let created = self
-            .retry_non_idempotent(async || {
-                let response = self.cluster.send_to_any(&body).await?;
-                let context = || format!("topic {name}");
-                let result = response.results.first().ok_or_else(|| missing_result(&context()))?;
-                let checked =
-                    Error::check(result.error_code, context, result.error_message.as_ref());
-                match checked {
-                    Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                        Ok(Err(error))
-                    }
-                    other => other.map(Ok),
-                }
-            })
-            .await?;
+        let created = self.call_non_idempotent(&body, &format!("topic {name}")).await;
         self.cluster.invalidate_cache();
-        created
+        created.map(drop)
     }
 
     /// Deletes each partition's records before the given offset, or all of them for -1. Returns the
     /// new log start offsets.
-    ///
-    /// # Errors
-    /// If a leader returns an error.
     pub async fn delete_records(
         &self,
         offsets: &BTreeMap<TopicPartition, i64>,
@@ -306,14 +259,5 @@ impl Admin {
             }
         }
         Ok(start_offsets)
-    }
-}
-
-/// Creates the error for a response that lacks the requested resource.
-pub(super) fn missing_result(context: &str) -> Error {
-    Error::Refused {
-        context: context.to_owned(),
-        code: ErrorCode::UnknownServerError,
-        message: Some("missing from the broker's response".to_owned()),
     }
 }

@@ -10,6 +10,7 @@ use wire::{
 };
 
 use super::Admin;
+use super::call::may_be_applied;
 use crate::{Error, TopicPartition};
 
 /// The coordinators' topic. It exists once transactions have been used.
@@ -218,6 +219,7 @@ impl Admin {
             }
             Ok(())
         };
-        self.retry_non_idempotent(attempt).await
+        self.cluster.discover().await?;
+        self.retry_unless(may_be_applied, attempt).await
     }
 }

@@ -21,9 +21,6 @@ pub struct VoterStatus {
 
 impl Admin {
     /// Returns the progress of each voter, sorted by ID.
-    ///
-    /// # Errors
-    /// If no broker responds.
     pub async fn describe_voters(&self) -> Result<Vec<VoterStatus>, Error> {
         let response = self.cluster.retry(async || self.send_describe_quorum().await).await?;
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

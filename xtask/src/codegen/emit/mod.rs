@@ -2,6 +2,7 @@
 
 mod api_key;
 mod oracle;
+mod response;
 mod structs;
 mod values;
 
@@ -121,10 +122,7 @@ fn message(spec: &Spec) -> String {
             let response = format!("super::response::{api}Response");
             let _ = writeln!(out, "request!({name}, {api}, {response});");
         }
-        Kind::Response => {
-            let api = name.trim_end_matches("Response");
-            let _ = writeln!(out, "response!({name}, {api});");
-        }
+        Kind::Response => out.push_str(&response::emit_response(spec)),
         Kind::Header | Kind::Data | Kind::CoordinatorKey | Kind::CoordinatorValue => {}
     }
     out

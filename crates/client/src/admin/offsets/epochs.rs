@@ -10,9 +10,6 @@ use crate::{Admin, Error, TopicPartition};
 impl Admin {
     /// Returns the offset after the last record of each partition's given epoch, or of an earlier one.
     /// Omits the partitions whose leader does not know it.
-    ///
-    /// # Errors
-    /// If a leader is unreachable or returns an error.
     pub async fn epoch_end_offsets(
         &self,
         epochs: &BTreeMap<TopicPartition, i32>,

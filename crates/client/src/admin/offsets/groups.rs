@@ -7,7 +7,7 @@ use wire::offset_fetch::request::OffsetFetchRequestGroup;
 use wire::{OffsetFetchRequest, Str};
 
 use super::{Admin, CommittedOffset};
-use crate::admin::topics::missing_result;
+use crate::admin::call::missing_result;
 use crate::{Error, TopicPartition};
 
 /// The first version of OffsetFetch with several groups.

@@ -80,9 +80,6 @@ pub struct CommittedOffset {
 impl Admin {
     /// Looks up `spec` in each partition. Omits partitions that do not exist or have no matching
     /// record.
-    ///
-    /// # Errors
-    /// If a leader is unreachable or returns an error.
     pub async fn list_offsets(
         &self,
         spec: OffsetSpec,
@@ -183,9 +180,6 @@ impl Admin {
     /// Returns the timestamp of the first committed record at or after each offset, in milliseconds
     /// since the Unix epoch (private API key 10012). Omits partitions that do not exist or have no
     /// such record.
-    ///
-    /// # Errors
-    /// If a leader is unreachable or returns an error.
     pub async fn list_timestamps(
         &self,
         offsets: &BTreeMap<TopicPartition, i64>,
@@ -278,9 +272,6 @@ impl Admin {
     }
 
     /// Returns all committed offsets of `group`; empty if the group does not exist.
-    ///
-    /// # Errors
-    /// If the coordinator is unreachable or returns an error.
     pub async fn fetch_offsets(
         &self,
         group: &str,

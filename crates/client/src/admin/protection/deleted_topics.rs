@@ -49,20 +49,11 @@ impl Admin {
             return Ok(DeletedTopics::default());
         }
         let request = ListDeletedTopicsRequest { topic_id, ..Default::default() };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&request).await?;
-                Error::check(
-                    response.error_code,
-                    || "cannot list deleted topics".to_owned(),
-                    response.error_message.as_ref(),
-                )?;
-                Ok(DeletedTopics {
-                    retention_ms: response.deleted_topic_retention_ms,
-                    topics: response.topics,
-                })
-            })
-            .await
+        let response = self.call(&request, "cannot list deleted topics").await?;
+        Ok(DeletedTopics {
+            retention_ms: response.deleted_topic_retention_ms,
+            topics: response.topics,
+        })
     }
 
     /// Returns each topic's bytes on the disks of the live brokers, or `None` without Describe on the cluster.
@@ -222,7 +213,7 @@ impl Admin {
             settings: settings.collect(),
             ..Default::default()
         };
-        self.cluster.retry(async || self.alter_deleted(&request, name).await).await?;
+        self.call(&request, &format!("topic {name}")).await?;
         self.cluster.invalidate_cache();
         Ok(())
     }
@@ -232,19 +223,6 @@ impl Admin {
         let operation = DeletedTopicOperation::Purge.name().into();
         let request =
             AlterDeletedTopicRequest { topic_id: topic.topic_id, operation, ..Default::default() };
-        self.retry_non_idempotent(async || self.alter_deleted(&request, &topic.name).await).await
-    }
-
-    async fn alter_deleted(
-        &self,
-        request: &AlterDeletedTopicRequest,
-        name: &str,
-    ) -> Result<(), Error> {
-        let response = self.cluster.send_to_any(request).await?;
-        Error::check(
-            response.error_code,
-            || format!("topic {name}"),
-            response.error_message.as_ref(),
-        )
+        self.call_non_idempotent(&request, &format!("topic {}", topic.name)).await.map(drop)
     }
 }

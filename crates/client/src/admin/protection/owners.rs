@@ -9,6 +9,7 @@ use wire::{
 };
 
 use super::{Change, Claim, Object, ObjectKind, Owner, Ownership};
+use crate::admin::call::Target;
 use crate::{Admin, Error};
 
 const CLAIMS_PER_REQUEST: usize = 1000;
@@ -70,17 +71,7 @@ impl Admin {
             changes: claims.iter().map(to_wire).collect(),
             ..Default::default()
         };
-        self.cluster
-            .retry(async || {
-                let response = self.cluster.send_to_any(&request).await?;
-                Error::check(
-                    response.error_code,
-                    || "cannot record owners".to_owned(),
-                    response.error_message.as_ref(),
-                )?;
-                Ok(response)
-            })
-            .await
+        self.call(&request, "cannot record owners").await
     }
 
     async fn read_owners(
@@ -111,12 +102,7 @@ impl Admin {
     ) -> Result<DescribeOwnersResponse, Error> {
         self.cluster
             .retry(async || {
-                let response = self.cluster.send_to_any(request).await?;
-                Error::check(
-                    response.error_code,
-                    || "cannot describe owners".to_owned(),
-                    response.error_message.as_ref(),
-                )?;
+                let response = self.attempt(Target::Any, request, "cannot describe owners").await?;
                 if response.metadata_version < version_min {
                     return Err(Error::refused(
                         "the broker's metadata is behind",

@@ -298,5 +298,15 @@ pub mod response {
     }
 
     message!(ApiVersionsResponse, Some(18), 0..=5, 3);
-    response!(ApiVersionsResponse, ApiVersions);
+    impl crate::Response for ApiVersionsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ApiVersions;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -181,5 +181,15 @@ pub mod response {
     }
 
     message!(DescribeClusterResponse, Some(60), 0..=2, 0);
-    response!(DescribeClusterResponse, DescribeCluster);
+    impl crate::Response for DescribeClusterResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeCluster;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -354,5 +354,17 @@ pub mod response {
     }
 
     message!(DescribeQuorumResponse, Some(55), 0..=2, 0);
-    response!(DescribeQuorumResponse, DescribeQuorum);
+    impl crate::Response for DescribeQuorumResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeQuorum;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(self.topics.iter().flat_map(
+                |it| {
+                    it.partitions
+                        .iter()
+                        .flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+                },
+            ))
+        }
+    }
 }

@@ -82,5 +82,11 @@ pub mod response {
     }
 
     message!(EnvelopeResponse, Some(58), 0..=0, 0);
-    response!(EnvelopeResponse, Envelope);
+    impl crate::Response for EnvelopeResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::Envelope;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

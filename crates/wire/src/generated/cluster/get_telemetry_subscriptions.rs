@@ -92,5 +92,15 @@ pub mod response {
     }
 
     message!(GetTelemetrySubscriptionsResponse, Some(71), 0..=0, 0);
-    response!(GetTelemetrySubscriptionsResponse, GetTelemetrySubscriptions);
+    impl crate::Response for GetTelemetrySubscriptionsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::GetTelemetrySubscriptions;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -413,5 +413,16 @@ pub mod response {
     }
 
     message!(MetadataResponse, Some(3), 0..=13, 9);
-    response!(MetadataResponse, Metadata);
+    impl crate::Response for MetadataResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::Metadata;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+                .chain(self.topics.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -75,5 +75,15 @@ pub mod response {
     }
 
     message!(PushTelemetryResponse, Some(72), 0..=0, 0);
-    response!(PushTelemetryResponse, PushTelemetry);
+    impl crate::Response for PushTelemetryResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::PushTelemetry;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -75,5 +75,15 @@ pub mod response {
     }
 
     message!(UnregisterBrokerResponse, Some(64), 0..=0, 0);
-    response!(UnregisterBrokerResponse, UnregisterBroker);
+    impl crate::Response for UnregisterBrokerResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::UnregisterBroker;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -209,5 +209,17 @@ pub mod response {
     }
 
     message!(UpdateFeaturesResponse, Some(57), 0..=2, 0);
-    response!(UpdateFeaturesResponse, UpdateFeatures);
+    impl crate::Response for UpdateFeaturesResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::UpdateFeatures;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.results.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref()))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

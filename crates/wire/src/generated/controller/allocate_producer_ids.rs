@@ -81,5 +81,15 @@ pub mod response {
     }
 
     message!(AllocateProducerIdsResponse, Some(67), 0..=0, 0);
-    response!(AllocateProducerIdsResponse, AllocateProducerIds);
+    impl crate::Response for AllocateProducerIdsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AllocateProducerIds;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -275,5 +275,19 @@ pub mod response {
     }
 
     message!(AlterPartitionResponse, Some(56), 2..=3, 2);
-    response!(AlterPartitionResponse, AlterPartition);
+    impl crate::Response for AlterPartitionResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterPartition;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None)).chain(
+                self.topics
+                    .iter()
+                    .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None)))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -172,5 +172,15 @@ pub mod response {
     }
 
     message!(BrokerHeartbeatResponse, Some(63), 0..=2, 0);
-    response!(BrokerHeartbeatResponse, BrokerHeartbeat);
+    impl crate::Response for BrokerHeartbeatResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::BrokerHeartbeat;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

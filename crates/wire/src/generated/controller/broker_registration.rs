@@ -209,5 +209,15 @@ pub mod response {
     }
 
     message!(BrokerRegistrationResponse, Some(62), 0..=4, 0);
-    response!(BrokerRegistrationResponse, BrokerRegistration);
+    impl crate::Response for BrokerRegistrationResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::BrokerRegistration;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -122,5 +122,11 @@ pub mod response {
     }
 
     message!(CommitTierResponse, Some(10013), 0..=0, 0);
-    response!(CommitTierResponse, CommitTier);
+    impl crate::Response for CommitTierResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::CommitTier;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -164,5 +164,11 @@ pub mod response {
     }
 
     message!(DescribeReplicaLogsResponse, Some(10017), 0..=0, 0);
-    response!(DescribeReplicaLogsResponse, DescribeReplicaLogs);
+    impl crate::Response for DescribeReplicaLogsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeReplicaLogs;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

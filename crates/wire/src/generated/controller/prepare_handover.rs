@@ -98,5 +98,11 @@ pub mod response {
     }
 
     message!(PrepareHandoverResponse, Some(10022), 0..=0, 0);
-    response!(PrepareHandoverResponse, PrepareHandover);
+    impl crate::Response for PrepareHandoverResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::PrepareHandover;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

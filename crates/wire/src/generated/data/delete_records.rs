@@ -187,5 +187,17 @@ pub mod response {
     }
 
     message!(DeleteRecordsResponse, Some(21), 0..=2, 2);
-    response!(DeleteRecordsResponse, DeleteRecords);
+    impl crate::Response for DeleteRecordsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DeleteRecords;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

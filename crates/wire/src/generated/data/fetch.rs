@@ -808,5 +808,19 @@ pub mod response {
     }
 
     message!(FetchResponse, Some(1), 4..=18, 12);
-    response!(FetchResponse, Fetch);
+    impl crate::Response for FetchResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::Fetch;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None)).chain(
+                self.responses
+                    .iter()
+                    .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None)))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -271,5 +271,17 @@ pub mod response {
     }
 
     message!(ListOffsetsResponse, Some(2), 0..=11, 6);
-    response!(ListOffsetsResponse, ListOffsets);
+    impl crate::Response for ListOffsetsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ListOffsets;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

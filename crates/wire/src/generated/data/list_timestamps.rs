@@ -173,5 +173,13 @@ pub mod response {
     }
 
     message!(ListTimestampsResponse, Some(10012), 0..=0, 0);
-    response!(ListTimestampsResponse, ListTimestamps);
+    impl crate::Response for ListTimestampsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ListTimestamps;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+        }
+    }
 }

@@ -240,5 +240,17 @@ pub mod response {
     }
 
     message!(OffsetForLeaderEpochResponse, Some(23), 0..=4, 4);
-    response!(OffsetForLeaderEpochResponse, OffsetForLeaderEpoch);
+    impl crate::Response for OffsetForLeaderEpochResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::OffsetForLeaderEpoch;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -423,5 +423,19 @@ pub mod response {
     }
 
     message!(ProduceResponse, Some(0), 3..=13, 9);
-    response!(ProduceResponse, Produce);
+    impl crate::Response for ProduceResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::Produce;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.responses.iter().flat_map(|it| {
+                it.partition_responses
+                    .iter()
+                    .flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+            })
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -189,5 +189,11 @@ pub mod response {
     }
 
     message!(TendTierResponse, Some(10014), 0..=0, 0);
-    response!(TendTierResponse, TendTier);
+    impl crate::Response for TendTierResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::TendTier;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

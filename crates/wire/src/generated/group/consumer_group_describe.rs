@@ -281,5 +281,15 @@ pub mod response {
     }
 
     message!(ConsumerGroupDescribeResponse, Some(69), 0..=1, 0);
-    response!(ConsumerGroupDescribeResponse, ConsumerGroupDescribe);
+    impl crate::Response for ConsumerGroupDescribeResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ConsumerGroupDescribe;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.groups.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

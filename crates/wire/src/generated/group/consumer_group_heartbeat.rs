@@ -229,5 +229,15 @@ pub mod response {
     }
 
     message!(ConsumerGroupHeartbeatResponse, Some(68), 0..=1, 0);
-    response!(ConsumerGroupHeartbeatResponse, ConsumerGroupHeartbeat);
+    impl crate::Response for ConsumerGroupHeartbeatResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ConsumerGroupHeartbeat;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -99,5 +99,15 @@ pub mod response {
     }
 
     message!(DeleteGroupsResponse, Some(42), 0..=3, 2);
-    response!(DeleteGroupsResponse, DeleteGroups);
+    impl crate::Response for DeleteGroupsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DeleteGroups;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -209,5 +209,15 @@ pub mod response {
     }
 
     message!(DescribeGroupsResponse, Some(15), 0..=6, 5);
-    response!(DescribeGroupsResponse, DescribeGroups);
+    impl crate::Response for DescribeGroupsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeGroups;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.groups.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

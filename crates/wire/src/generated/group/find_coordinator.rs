@@ -219,5 +219,19 @@ pub mod response {
     }
 
     message!(FindCoordinatorResponse, Some(10), 0..=6, 3);
-    response!(FindCoordinatorResponse, FindCoordinator);
+    impl crate::Response for FindCoordinatorResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::FindCoordinator;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.coordinators
+                    .iter()
+                    .flat_map(|it| once((it.error_code, it.error_message.as_ref()))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

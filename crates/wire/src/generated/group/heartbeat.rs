@@ -85,5 +85,15 @@ pub mod response {
     }
 
     message!(HeartbeatResponse, Some(12), 0..=4, 4);
-    response!(HeartbeatResponse, Heartbeat);
+    impl crate::Response for HeartbeatResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::Heartbeat;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

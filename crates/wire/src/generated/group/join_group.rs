@@ -239,5 +239,15 @@ pub mod response {
     }
 
     message!(JoinGroupResponse, Some(11), 0..=9, 6);
-    response!(JoinGroupResponse, JoinGroup);
+    impl crate::Response for JoinGroupResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::JoinGroup;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -180,5 +180,16 @@ pub mod response {
     }
 
     message!(LeaveGroupResponse, Some(13), 0..=5, 4);
-    response!(LeaveGroupResponse, LeaveGroup);
+    impl crate::Response for LeaveGroupResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::LeaveGroup;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+                .chain(self.members.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

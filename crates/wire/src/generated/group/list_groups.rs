@@ -126,5 +126,15 @@ pub mod response {
     }
 
     message!(ListGroupsResponse, Some(16), 0..=5, 3);
-    response!(ListGroupsResponse, ListGroups);
+    impl crate::Response for ListGroupsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ListGroups;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -142,5 +142,15 @@ pub mod response {
     }
 
     message!(SyncGroupResponse, Some(14), 0..=5, 4);
-    response!(SyncGroupResponse, SyncGroup);
+    impl crate::Response for SyncGroupResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::SyncGroup;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -268,5 +268,11 @@ pub mod response {
     }
 
     message!(BalanceClusterResponse, Some(10011), 0..=0, 0);
-    response!(BalanceClusterResponse, BalanceCluster);
+    impl crate::Response for BalanceClusterResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::BalanceCluster;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

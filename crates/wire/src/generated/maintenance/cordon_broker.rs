@@ -63,5 +63,11 @@ pub mod response {
     }
 
     message!(CordonBrokerResponse, Some(10006), 0..=0, 0);
-    response!(CordonBrokerResponse, CordonBroker);
+    impl crate::Response for CordonBrokerResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::CordonBroker;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -284,5 +284,11 @@ pub mod response {
     }
 
     message!(DescribeBrokersResponse, Some(10007), 0..=1, 0);
-    response!(DescribeBrokersResponse, DescribeBrokers);
+    impl crate::Response for DescribeBrokersResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeBrokers;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

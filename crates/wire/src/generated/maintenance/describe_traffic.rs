@@ -337,5 +337,11 @@ pub mod response {
     }
 
     message!(DescribeTrafficResponse, Some(10021), 0..=0, 0);
-    response!(DescribeTrafficResponse, DescribeTraffic);
+    impl crate::Response for DescribeTrafficResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeTraffic;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

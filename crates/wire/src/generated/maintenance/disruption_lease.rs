@@ -115,5 +115,11 @@ pub mod response {
     }
 
     message!(DisruptionLeaseResponse, Some(10004), 0..=0, 0);
-    response!(DisruptionLeaseResponse, DisruptionLease);
+    impl crate::Response for DisruptionLeaseResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DisruptionLease;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

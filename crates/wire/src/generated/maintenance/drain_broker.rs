@@ -91,5 +91,11 @@ pub mod response {
     }
 
     message!(DrainBrokerResponse, Some(10005), 0..=0, 0);
-    response!(DrainBrokerResponse, DrainBroker);
+    impl crate::Response for DrainBrokerResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DrainBroker;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -69,5 +69,11 @@ pub mod response {
     }
 
     message!(ForgetBrokerResponse, Some(10008), 0..=0, 0);
-    response!(ForgetBrokerResponse, ForgetBroker);
+    impl crate::Response for ForgetBrokerResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ForgetBroker;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -126,5 +126,11 @@ pub mod response {
     }
 
     message!(RestartCheckResponse, Some(10003), 0..=0, 0);
-    response!(RestartCheckResponse, RestartCheck);
+    impl crate::Response for RestartCheckResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::RestartCheck;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -125,5 +125,11 @@ pub mod response {
     }
 
     message!(ValidateConfigResponse, Some(10009), 0..=0, 0);
-    response!(ValidateConfigResponse, ValidateConfig);
+    impl crate::Response for ValidateConfigResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ValidateConfig;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -102,5 +102,11 @@ pub mod response {
     }
 
     message!(WatchMetadataResponse, Some(10010), 0..=0, 0);
-    response!(WatchMetadataResponse, WatchMetadata);
+    impl crate::Response for WatchMetadataResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::WatchMetadata;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

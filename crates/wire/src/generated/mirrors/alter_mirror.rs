@@ -195,5 +195,11 @@ pub mod response {
     }
 
     message!(AlterMirrorResponse, Some(10018), 0..=0, 0);
-    response!(AlterMirrorResponse, AlterMirror);
+    impl crate::Response for AlterMirrorResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterMirror;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -585,5 +585,11 @@ pub mod response {
     }
 
     message!(DescribeMirrorsResponse, Some(10019), 0..=0, 0);
-    response!(DescribeMirrorsResponse, DescribeMirrors);
+    impl crate::Response for DescribeMirrorsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeMirrors;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

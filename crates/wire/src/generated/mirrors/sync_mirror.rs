@@ -471,5 +471,11 @@ pub mod response {
     }
 
     message!(SyncMirrorResponse, Some(10020), 0..=0, 0);
-    response!(SyncMirrorResponse, SyncMirror);
+    impl crate::Response for SyncMirrorResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::SyncMirror;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

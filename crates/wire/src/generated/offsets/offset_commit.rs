@@ -274,5 +274,17 @@ pub mod response {
     }
 
     message!(OffsetCommitResponse, Some(8), 0..=10, 8);
-    response!(OffsetCommitResponse, OffsetCommit);
+    impl crate::Response for OffsetCommitResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::OffsetCommit;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

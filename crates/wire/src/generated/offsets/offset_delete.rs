@@ -168,5 +168,19 @@ pub mod response {
     }
 
     message!(OffsetDeleteResponse, Some(47), 0..=0, i16::MAX);
-    response!(OffsetDeleteResponse, OffsetDelete);
+    impl crate::Response for OffsetDeleteResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::OffsetDelete;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None)).chain(
+                self.topics
+                    .iter()
+                    .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None)))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -477,5 +477,25 @@ pub mod response {
     }
 
     message!(OffsetFetchResponse, Some(9), 0..=10, 6);
-    response!(OffsetFetchResponse, OffsetFetch);
+    impl crate::Response for OffsetFetchResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::OffsetFetch;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+                .chain(
+                    self.topics.iter().flat_map(|it| {
+                        it.partitions.iter().flat_map(|it| once((it.error_code, None)))
+                    }),
+                )
+                .chain(self.groups.iter().flat_map(|it| {
+                    once((it.error_code, None)).chain(it.topics.iter().flat_map(|it| {
+                        it.partitions.iter().flat_map(|it| once((it.error_code, None)))
+                    }))
+                }))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

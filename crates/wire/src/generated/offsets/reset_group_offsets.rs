@@ -279,5 +279,19 @@ pub mod response {
     }
 
     message!(ResetGroupOffsetsResponse, Some(10000), 0..=0, 0);
-    response!(ResetGroupOffsetsResponse, ResetGroupOffsets);
+    impl crate::Response for ResetGroupOffsetsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ResetGroupOffsets;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.topics
+                    .iter()
+                    .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None)))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

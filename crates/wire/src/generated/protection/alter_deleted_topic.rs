@@ -102,5 +102,11 @@ pub mod response {
     }
 
     message!(AlterDeletedTopicResponse, Some(10026), 0..=0, 0);
-    response!(AlterDeletedTopicResponse, AlterDeletedTopic);
+    impl crate::Response for AlterDeletedTopicResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterDeletedTopic;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

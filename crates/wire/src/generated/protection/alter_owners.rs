@@ -162,5 +162,11 @@ pub mod response {
     }
 
     message!(AlterOwnersResponse, Some(10024), 0..=0, 0);
-    response!(AlterOwnersResponse, AlterOwners);
+    impl crate::Response for AlterOwnersResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterOwners;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

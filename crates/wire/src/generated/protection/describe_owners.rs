@@ -150,5 +150,11 @@ pub mod response {
     }
 
     message!(DescribeOwnersResponse, Some(10023), 0..=0, 0);
-    response!(DescribeOwnersResponse, DescribeOwners);
+    impl crate::Response for DescribeOwnersResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeOwners;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

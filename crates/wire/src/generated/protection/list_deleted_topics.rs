@@ -131,5 +131,11 @@ pub mod response {
     }
 
     message!(ListDeletedTopicsResponse, Some(10025), 0..=0, 0);
-    response!(ListDeletedTopicsResponse, ListDeletedTopics);
+    impl crate::Response for ListDeletedTopicsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ListDeletedTopics;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

@@ -147,5 +147,15 @@ pub mod response {
     }
 
     message!(AddRaftVoterResponse, Some(80), 0..=1, 0);
-    response!(AddRaftVoterResponse, AddRaftVoter);
+    impl crate::Response for AddRaftVoterResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AddRaftVoter;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -132,5 +132,11 @@ pub mod response {
     }
 
     message!(FetchMetadataResponse, Some(10002), 0..=0, 0);
-    response!(FetchMetadataResponse, FetchMetadata);
+    impl crate::Response for FetchMetadataResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::FetchMetadata;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

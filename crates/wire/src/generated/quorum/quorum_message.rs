@@ -95,5 +95,11 @@ pub mod response {
     }
 
     message!(QuorumMessageResponse, Some(10001), 0..=0, 0);
-    response!(QuorumMessageResponse, QuorumMessage);
+    impl crate::Response for QuorumMessageResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::QuorumMessage;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

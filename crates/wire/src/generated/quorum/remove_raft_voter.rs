@@ -97,5 +97,15 @@ pub mod response {
     }
 
     message!(RemoveRaftVoterResponse, Some(81), 0..=0, 0);
-    response!(RemoveRaftVoterResponse, RemoveRaftVoter);
+    impl crate::Response for RemoveRaftVoterResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::RemoveRaftVoter;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -79,5 +79,11 @@ pub mod response {
     }
 
     message!(FetchSchemasResponse, Some(10016), 0..=0, 0);
-    response!(FetchSchemasResponse, FetchSchemas);
+    impl crate::Response for FetchSchemasResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::FetchSchemas;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, Some(&self.error_message)))
+        }
+    }
 }

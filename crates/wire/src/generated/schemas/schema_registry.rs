@@ -79,5 +79,11 @@ pub mod response {
     }
 
     message!(SchemaRegistryResponse, Some(10015), 0..=0, 0);
-    response!(SchemaRegistryResponse, SchemaRegistry);
+    impl crate::Response for SchemaRegistryResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::SchemaRegistry;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

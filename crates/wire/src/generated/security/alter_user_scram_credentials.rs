@@ -175,5 +175,15 @@ pub mod response {
     }
 
     message!(AlterUserScramCredentialsResponse, Some(51), 0..=0, 0);
-    response!(AlterUserScramCredentialsResponse, AlterUserScramCredentials);
+    impl crate::Response for AlterUserScramCredentialsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterUserScramCredentials;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -174,5 +174,15 @@ pub mod response {
     }
 
     message!(CreateAclsResponse, Some(30), 0..=3, 2);
-    response!(CreateAclsResponse, CreateAcls);
+    impl crate::Response for CreateAclsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::CreateAcls;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -200,5 +200,15 @@ pub mod response {
     }
 
     message!(CreateDelegationTokenResponse, Some(38), 1..=3, 2);
-    response!(CreateDelegationTokenResponse, CreateDelegationToken);
+    impl crate::Response for CreateDelegationTokenResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::CreateDelegationToken;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

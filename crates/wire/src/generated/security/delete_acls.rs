@@ -257,5 +257,21 @@ pub mod response {
     }
 
     message!(DeleteAclsResponse, Some(31), 0..=3, 2);
-    response!(DeleteAclsResponse, DeleteAcls);
+    impl crate::Response for DeleteAclsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DeleteAcls;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.filter_results.iter().flat_map(|it| {
+                once((it.error_code, it.error_message.as_ref())).chain(
+                    it.matching_acls
+                        .iter()
+                        .flat_map(|it| once((it.error_code, it.error_message.as_ref()))),
+                )
+            })
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -224,5 +224,15 @@ pub mod response {
     }
 
     message!(DescribeAclsResponse, Some(29), 0..=3, 2);
-    response!(DescribeAclsResponse, DescribeAcls);
+    impl crate::Response for DescribeAclsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeAcls;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -216,5 +216,15 @@ pub mod response {
     }
 
     message!(DescribeDelegationTokenResponse, Some(41), 1..=3, 2);
-    response!(DescribeDelegationTokenResponse, DescribeDelegationToken);
+    impl crate::Response for DescribeDelegationTokenResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeDelegationToken;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

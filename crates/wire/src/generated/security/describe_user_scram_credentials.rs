@@ -183,5 +183,17 @@ pub mod response {
     }
 
     message!(DescribeUserScramCredentialsResponse, Some(50), 0..=0, 0);
-    response!(DescribeUserScramCredentialsResponse, DescribeUserScramCredentials);
+    impl crate::Response for DescribeUserScramCredentialsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeUserScramCredentials;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.results.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref()))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

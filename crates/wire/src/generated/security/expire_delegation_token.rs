@@ -79,5 +79,15 @@ pub mod response {
     }
 
     message!(ExpireDelegationTokenResponse, Some(40), 1..=2, 2);
-    response!(ExpireDelegationTokenResponse, ExpireDelegationToken);
+    impl crate::Response for ExpireDelegationTokenResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ExpireDelegationToken;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

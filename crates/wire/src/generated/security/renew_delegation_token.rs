@@ -75,5 +75,15 @@ pub mod response {
     }
 
     message!(RenewDelegationTokenResponse, Some(39), 1..=2, 2);
-    response!(RenewDelegationTokenResponse, RenewDelegationToken);
+    impl crate::Response for RenewDelegationTokenResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::RenewDelegationToken;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

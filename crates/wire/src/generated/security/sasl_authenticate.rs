@@ -86,5 +86,11 @@ pub mod response {
     }
 
     message!(SaslAuthenticateResponse, Some(36), 0..=2, 2);
-    response!(SaslAuthenticateResponse, SaslAuthenticate);
+    impl crate::Response for SaslAuthenticateResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::SaslAuthenticate;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+    }
 }

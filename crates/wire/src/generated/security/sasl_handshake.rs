@@ -60,5 +60,11 @@ pub mod response {
     }
 
     message!(SaslHandshakeResponse, Some(17), 0..=1, i16::MAX);
-    response!(SaslHandshakeResponse, SaslHandshake);
+    impl crate::Response for SaslHandshakeResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::SaslHandshake;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+    }
 }

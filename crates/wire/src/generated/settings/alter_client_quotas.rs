@@ -259,5 +259,15 @@ pub mod response {
     }
 
     message!(AlterClientQuotasResponse, Some(49), 0..=1, 1);
-    response!(AlterClientQuotasResponse, AlterClientQuotas);
+    impl crate::Response for AlterClientQuotasResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterClientQuotas;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.entries.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -184,5 +184,15 @@ pub mod response {
     }
 
     message!(AlterConfigsResponse, Some(33), 0..=2, 2);
-    response!(AlterConfigsResponse, AlterConfigs);
+    impl crate::Response for AlterConfigsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterConfigs;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.responses.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

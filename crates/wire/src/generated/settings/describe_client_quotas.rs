@@ -232,5 +232,15 @@ pub mod response {
     }
 
     message!(DescribeClientQuotasResponse, Some(48), 0..=1, 1);
-    response!(DescribeClientQuotasResponse, DescribeClientQuotas);
+    impl crate::Response for DescribeClientQuotasResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeClientQuotas;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -317,5 +317,15 @@ pub mod response {
     }
 
     message!(DescribeConfigsResponse, Some(32), 0..=4, 4);
-    response!(DescribeConfigsResponse, DescribeConfigs);
+    impl crate::Response for DescribeConfigsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeConfigs;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

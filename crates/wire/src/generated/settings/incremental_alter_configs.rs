@@ -201,5 +201,15 @@ pub mod response {
     }
 
     message!(IncrementalAlterConfigsResponse, Some(44), 0..=1, 1);
-    response!(IncrementalAlterConfigsResponse, IncrementalAlterConfigs);
+    impl crate::Response for IncrementalAlterConfigsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::IncrementalAlterConfigs;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.responses.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -114,5 +114,15 @@ pub mod response {
     }
 
     message!(ListConfigResourcesResponse, Some(74), 0..=1, 0);
-    response!(ListConfigResourcesResponse, ListConfigResources);
+    impl crate::Response for ListConfigResourcesResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ListConfigResources;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -194,5 +194,21 @@ pub mod response {
     }
 
     message!(AlterShareGroupOffsetsResponse, Some(91), 0..=0, 0);
-    response!(AlterShareGroupOffsetsResponse, AlterShareGroupOffsets);
+    impl crate::Response for AlterShareGroupOffsetsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterShareGroupOffsets;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.responses.iter().flat_map(|it| {
+                    it.partitions
+                        .iter()
+                        .flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+                }),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

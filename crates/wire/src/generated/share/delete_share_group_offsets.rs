@@ -135,5 +135,19 @@ pub mod response {
     }
 
     message!(DeleteShareGroupOffsetsResponse, Some(92), 0..=0, 0);
-    response!(DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsets);
+    impl crate::Response for DeleteShareGroupOffsetsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DeleteShareGroupOffsets;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.responses
+                    .iter()
+                    .flat_map(|it| once((it.error_code, it.error_message.as_ref()))),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

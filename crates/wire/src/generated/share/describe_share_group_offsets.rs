@@ -259,5 +259,23 @@ pub mod response {
     }
 
     message!(DescribeShareGroupOffsetsResponse, Some(90), 0..=1, 0);
-    response!(DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsets);
+    impl crate::Response for DescribeShareGroupOffsetsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeShareGroupOffsets;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.groups.iter().flat_map(|it| {
+                once((it.error_code, it.error_message.as_ref())).chain(it.topics.iter().flat_map(
+                    |it| {
+                        it.partitions
+                            .iter()
+                            .flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+                    },
+                ))
+            })
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

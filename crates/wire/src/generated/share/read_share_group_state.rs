@@ -222,5 +222,13 @@ pub mod response {
     }
 
     message!(ReadShareGroupStateResponse, Some(84), 0..=0, 0);
-    response!(ReadShareGroupStateResponse, ReadShareGroupState);
+    impl crate::Response for ReadShareGroupStateResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ReadShareGroupState;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results.iter().flat_map(|it| {
+                it.partitions.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+            })
+        }
+    }
 }

@@ -319,5 +319,21 @@ pub mod response {
     }
 
     message!(ShareAcknowledgeResponse, Some(79), 1..=2, 1);
-    response!(ShareAcknowledgeResponse, ShareAcknowledge);
+    impl crate::Response for ShareAcknowledgeResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ShareAcknowledge;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.responses.iter().flat_map(|it| {
+                    it.partitions
+                        .iter()
+                        .flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+                }),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

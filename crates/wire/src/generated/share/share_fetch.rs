@@ -447,5 +447,24 @@ pub mod response {
     }
 
     message!(ShareFetchResponse, Some(78), 1..=2, 1);
-    response!(ShareFetchResponse, ShareFetch);
+    impl crate::Response for ShareFetchResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ShareFetch;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.responses.iter().flat_map(|it| {
+                    it.partitions.iter().flat_map(|it| {
+                        once((it.error_code, it.error_message.as_ref())).chain(once((
+                            it.acknowledge_error_code,
+                            it.acknowledge_error_message.as_ref(),
+                        )))
+                    })
+                }),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

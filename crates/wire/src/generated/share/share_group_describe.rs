@@ -244,5 +244,15 @@ pub mod response {
     }
 
     message!(ShareGroupDescribeResponse, Some(77), 1..=1, 1);
-    response!(ShareGroupDescribeResponse, ShareGroupDescribe);
+    impl crate::Response for ShareGroupDescribeResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ShareGroupDescribe;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.groups.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

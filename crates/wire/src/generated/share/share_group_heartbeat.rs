@@ -156,5 +156,15 @@ pub mod response {
     }
 
     message!(ShareGroupHeartbeatResponse, Some(76), 1..=1, 1);
-    response!(ShareGroupHeartbeatResponse, ShareGroupHeartbeat);
+    impl crate::Response for ShareGroupHeartbeatResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ShareGroupHeartbeat;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

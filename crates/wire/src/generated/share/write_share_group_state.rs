@@ -246,5 +246,13 @@ pub mod response {
     }
 
     message!(WriteShareGroupStateResponse, Some(85), 0..=1, 0);
-    response!(WriteShareGroupStateResponse, WriteShareGroupState);
+    impl crate::Response for WriteShareGroupStateResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::WriteShareGroupState;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results.iter().flat_map(|it| {
+                it.partitions.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+            })
+        }
+    }
 }

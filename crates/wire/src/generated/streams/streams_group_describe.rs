@@ -640,5 +640,15 @@ pub mod response {
     }
 
     message!(StreamsGroupDescribeResponse, Some(89), 0..=1, 0);
-    response!(StreamsGroupDescribeResponse, StreamsGroupDescribe);
+    impl crate::Response for StreamsGroupDescribeResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::StreamsGroupDescribe;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.groups.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -636,5 +636,15 @@ pub mod response {
     }
 
     message!(StreamsGroupHeartbeatResponse, Some(88), 0..=1, 0);
-    response!(StreamsGroupHeartbeatResponse, StreamsGroupHeartbeat);
+    impl crate::Response for StreamsGroupHeartbeatResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::StreamsGroupHeartbeat;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

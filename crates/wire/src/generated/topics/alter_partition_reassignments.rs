@@ -244,5 +244,21 @@ pub mod response {
     }
 
     message!(AlterPartitionReassignmentsResponse, Some(45), 0..=1, 0);
-    response!(AlterPartitionReassignmentsResponse, AlterPartitionReassignments);
+    impl crate::Response for AlterPartitionReassignmentsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterPartitionReassignments;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref())).chain(
+                self.responses.iter().flat_map(|it| {
+                    it.partitions
+                        .iter()
+                        .flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+                }),
+            )
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -183,5 +183,17 @@ pub mod response {
     }
 
     message!(AlterReplicaLogDirsResponse, Some(34), 0..=2, 2);
-    response!(AlterReplicaLogDirsResponse, AlterReplicaLogDirs);
+    impl crate::Response for AlterReplicaLogDirsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AlterReplicaLogDirs;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results
+                .iter()
+                .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

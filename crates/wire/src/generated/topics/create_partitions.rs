@@ -174,5 +174,15 @@ pub mod response {
     }
 
     message!(CreatePartitionsResponse, Some(37), 0..=3, 2);
-    response!(CreatePartitionsResponse, CreatePartitions);
+    impl crate::Response for CreatePartitionsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::CreatePartitions;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.results.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

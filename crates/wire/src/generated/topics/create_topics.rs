@@ -354,5 +354,15 @@ pub mod response {
     }
 
     message!(CreateTopicsResponse, Some(19), 0..=7, 5);
-    response!(CreateTopicsResponse, CreateTopics);
+    impl crate::Response for CreateTopicsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::CreateTopics;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -167,5 +167,15 @@ pub mod response {
     }
 
     message!(DeleteTopicsResponse, Some(20), 0..=6, 4);
-    response!(DeleteTopicsResponse, DeleteTopics);
+    impl crate::Response for DeleteTopicsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DeleteTopics;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.responses.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -239,5 +239,16 @@ pub mod response {
     }
 
     message!(DescribeLogDirsResponse, Some(35), 0..=5, 2);
-    response!(DescribeLogDirsResponse, DescribeLogDirs);
+    impl crate::Response for DescribeLogDirsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeLogDirs;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+                .chain(self.results.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -292,5 +292,15 @@ pub mod response {
     }
 
     message!(DescribeTopicPartitionsResponse, Some(75), 0..=0, 0);
-    response!(DescribeTopicPartitionsResponse, DescribeTopicPartitions);
+    impl crate::Response for DescribeTopicPartitionsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeTopicPartitions;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics.iter().flat_map(|it| once((it.error_code, None)))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -201,5 +201,21 @@ pub mod response {
     }
 
     message!(ElectLeadersResponse, Some(43), 0..=2, 2);
-    response!(ElectLeadersResponse, ElectLeaders);
+    impl crate::Response for ElectLeadersResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ElectLeaders;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None)).chain(self.replica_election_results.iter().flat_map(
+                |it| {
+                    it.partition_result
+                        .iter()
+                        .flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+                },
+            ))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

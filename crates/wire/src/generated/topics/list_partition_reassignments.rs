@@ -186,5 +186,15 @@ pub mod response {
     }
 
     message!(ListPartitionReassignmentsResponse, Some(46), 0..=0, 0);
-    response!(ListPartitionReassignmentsResponse, ListPartitionReassignments);
+    impl crate::Response for ListPartitionReassignmentsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ListPartitionReassignments;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, self.error_message.as_ref()))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

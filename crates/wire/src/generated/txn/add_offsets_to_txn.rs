@@ -75,5 +75,15 @@ pub mod response {
     }
 
     message!(AddOffsetsToTxnResponse, Some(25), 0..=4, 3);
-    response!(AddOffsetsToTxnResponse, AddOffsetsToTxn);
+    impl crate::Response for AddOffsetsToTxnResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AddOffsetsToTxn;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

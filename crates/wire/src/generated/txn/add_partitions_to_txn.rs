@@ -319,5 +319,27 @@ pub mod response {
     }
 
     message!(AddPartitionsToTxnResponse, Some(24), 0..=5, 3);
-    response!(AddPartitionsToTxnResponse, AddPartitionsToTxn);
+    impl crate::Response for AddPartitionsToTxnResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::AddPartitionsToTxn;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+                .chain(self.results_by_transaction.iter().flat_map(|it| {
+                    it.topic_results.iter().flat_map(|it| {
+                        it.results_by_partition
+                            .iter()
+                            .flat_map(|it| once((it.partition_error_code, None)))
+                    })
+                }))
+                .chain(self.results_by_topic_v3_and_below.iter().flat_map(|it| {
+                    it.results_by_partition
+                        .iter()
+                        .flat_map(|it| once((it.partition_error_code, None)))
+                }))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

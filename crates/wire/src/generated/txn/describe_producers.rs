@@ -213,5 +213,17 @@ pub mod response {
     }
 
     message!(DescribeProducersResponse, Some(61), 0..=0, 0);
-    response!(DescribeProducersResponse, DescribeProducers);
+    impl crate::Response for DescribeProducersResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeProducers;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics.iter().flat_map(|it| {
+                it.partitions.iter().flat_map(|it| once((it.error_code, it.error_message.as_ref())))
+            })
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -145,5 +145,15 @@ pub mod response {
     }
 
     message!(DescribeTransactionsResponse, Some(65), 0..=0, 0);
-    response!(DescribeTransactionsResponse, DescribeTransactions);
+    impl crate::Response for DescribeTransactionsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::DescribeTransactions;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.transaction_states.iter().flat_map(|it| once((it.error_code, None)))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

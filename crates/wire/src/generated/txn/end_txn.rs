@@ -103,5 +103,15 @@ pub mod response {
     }
 
     message!(EndTxnResponse, Some(26), 0..=5, 3);
-    response!(EndTxnResponse, EndTxn);
+    impl crate::Response for EndTxnResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::EndTxn;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -163,5 +163,15 @@ pub mod response {
     }
 
     message!(InitProducerIdResponse, Some(22), 0..=6, 2);
-    response!(InitProducerIdResponse, InitProducerId);
+    impl crate::Response for InitProducerIdResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::InitProducerId;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -138,5 +138,15 @@ pub mod response {
     }
 
     message!(ListTransactionsResponse, Some(66), 0..=2, 0);
-    response!(ListTransactionsResponse, ListTransactions);
+    impl crate::Response for ListTransactionsResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::ListTransactions;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            once((self.error_code, None))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

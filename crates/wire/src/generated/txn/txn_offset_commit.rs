@@ -281,5 +281,17 @@ pub mod response {
     }
 
     message!(TxnOffsetCommitResponse, Some(28), 0..=6, 3);
-    response!(TxnOffsetCommitResponse, TxnOffsetCommit);
+    impl crate::Response for TxnOffsetCommitResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::TxnOffsetCommit;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+        }
+
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    }
 }

@@ -208,5 +208,15 @@ pub mod response {
     }
 
     message!(WriteTxnMarkersResponse, Some(27), 1..=2, 1);
-    response!(WriteTxnMarkersResponse, WriteTxnMarkers);
+    impl crate::Response for WriteTxnMarkersResponse {
+        const API_KEY: crate::ApiKey = crate::ApiKey::WriteTxnMarkers;
+
+        fn errors(&self) -> impl Iterator<Item = (i16, Option<&Str>)> {
+            self.markers.iter().flat_map(|it| {
+                it.topics
+                    .iter()
+                    .flat_map(|it| it.partitions.iter().flat_map(|it| once((it.error_code, None))))
+            })
+        }
+    }
 }
