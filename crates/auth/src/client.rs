@@ -158,8 +158,8 @@ impl ClientSecurity {
         for (is_used, group, layer) in
             [(has_tls, [TRUST, CHAIN, KEY], "TLS"), (has_sasl, [JAAS, USERNAME, TOKEN_URL], "SASL")]
         {
-            if let Some((name, _)) =
-                group.into_iter().find_map(|names| properties.find(names)).filter(|_| !is_used)
+            if !is_used
+                && let Some((name, _)) = group.into_iter().find_map(|names| properties.find(names))
             {
                 return Err(Error::new(format!(
                     "{name} is set, but security.protocol={protocol} does not use {layer}"

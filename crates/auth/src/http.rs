@@ -143,7 +143,10 @@ async fn request(
     let response = connection.send(request.map_err(Error::new)?).await.map_err(Error::new)?;
     let status = response.status();
     let location = response.headers().get(LOCATION).and_then(|it| it.to_str().ok());
-    if let Some(location) = location.filter(|_| is_get && status.is_redirection()) {
+    if is_get
+        && status.is_redirection()
+        && let Some(location) = location
+    {
         return Ok(HttpResponse::Redirect(location.to_owned()));
     }
     if !status.is_success() {

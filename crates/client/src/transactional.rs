@@ -19,6 +19,8 @@ use wire::{
 
 use crate::{Cluster, Error, TopicPartition};
 
+const ACKS_ALL: i16 = -1;
+
 /// The settings of a transactional producer.
 #[derive(Clone, Debug)]
 pub struct TransactionOptions {
@@ -118,7 +120,7 @@ impl TransactionalProducer {
         };
         let request = ProduceRequest {
             transactional_id: Some(self.id()),
-            acks: -1,
+            acks: ACKS_ALL,
             timeout_ms: self.options.timeout_ms,
             topic_data: vec![TopicProduceData {
                 name: (&partition.topic).into(),

@@ -149,7 +149,7 @@ fn build_description(
 ) -> ConfigDescription {
     ConfigDescription {
         key: row.key,
-        value: value.filter(|_| !row.is_sensitive()).map(|text| row.canonical(&text)),
+        value: if row.is_sensitive() { None } else { value.map(|text| row.canonical(&text)) },
         source: synonyms.first().map_or(Source::Default, |first| first.source),
         read_only: row.is_read_only(),
         sensitive: row.is_sensitive(),

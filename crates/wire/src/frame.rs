@@ -105,7 +105,9 @@ pub fn traced_request<R: Request>(
         client_id: client_id.cloned(),
         ..Default::default()
     };
-    if let Some(trace) = trace.filter(|_| has_tags(R::API_KEY, version)) {
+    if let Some(trace) = trace
+        && has_tags(R::API_KEY, version)
+    {
         trace.write(&mut header.unknown);
     }
     let mut w = Writer::new();
@@ -193,7 +195,8 @@ mod tests {
             let body = FetchRequest::default();
             let frame = traced_request(&body, version, 7, None, trace).unwrap();
             let mut r = Reader::new(strip_length_prefix(frame));
-            assert_eq!(RequestHead::decode(&mut r).unwrap().trace, trace.filter(|_| version >= 12));
+            let expected = if version >= 12 { trace } else { None };
+            assert_eq!(RequestHead::decode(&mut r).unwrap().trace, expected);
             assert_eq!(FetchRequest::decode(&mut r, version), Ok(body));
         }
     }

@@ -66,7 +66,8 @@ impl Upload for S3Upload {
         assert!(parts.keys().copied().eq(0..parts.len()), "no part of an object is missing");
         let mut parts: Vec<CompletedPart> = parts.into_values().collect();
         let key = Arc::clone(&self.key);
-        let Some(id) = self.id.get().cloned().filter(|_| !parts.is_empty()) else {
+        let id = if parts.is_empty() { None } else { self.id.get().cloned() };
+        let Some(id) = id else {
             return self.s3.request(move |store, client| async move {
                 upload_whole(&store, &client, &key, last_part).await
             });
@@ -115,7 +116,7 @@ async fn upload_whole(
     bytes: Bytes,
 ) -> Result<(), BucketError> {
     let is_large = bytes.len() > DEFAULT_CLASS_BYTES_MAX;
-    let class = store.access.storage_class.clone().filter(|_| is_large);
+    let class = if is_large { store.access.storage_class.clone() } else { None };
     let response = put_request(store, client, key, bytes).set_storage_class(class).send().await;
     response.map(drop).map_err(|error| store.map_error(&error, "s3:PutObject", key))
 }
@@ -152,7 +153,7 @@ async fn upload_part(
             let part = CompletedPart::builder().part_number(number).set_e_tag(response.e_tag);
             // The completion request must repeat the parts' checksums if they were sent, and must
             // omit them otherwise.
-            let checksum = response.checksum_crc32.filter(|_| store.access.has_checksums);
+            let checksum = if store.access.has_checksums { response.checksum_crc32 } else { None };
             Ok(Some(part.set_checksum_crc32(checksum).build()))
         }
         Err(error) if error.code() == Some(NO_SUCH_UPLOAD) => Ok(None),

@@ -78,9 +78,9 @@ impl Admin {
             likely => self.describe_group_as(&group.id, likely).await?,
         };
         let Some(description) = description else { return Ok(None) };
-        let offsets = match committed.filter(|_| description.kind != GroupKind::Share) {
-            Some(offsets) => offsets,
-            None => self.group_offsets(&group.id, description.kind).await?,
+        let offsets = match committed {
+            Some(offsets) if description.kind != GroupKind::Share => offsets,
+            _ => self.group_offsets(&group.id, description.kind).await?,
         };
         Ok(Some(SurveyedGroup { description, offsets }))
     }

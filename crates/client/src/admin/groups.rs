@@ -14,6 +14,10 @@ use super::{Admin, GroupKind};
 use crate::TopicPartition;
 use crate::error::Error;
 
+// Special values of the generation that a reset expects.
+const ANY_GENERATION: i32 = -1;
+const IMPOSSIBLE_GENERATION: i32 = i32::MAX;
+
 /// An entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
@@ -206,7 +210,7 @@ impl Admin {
         ResetGroupOffsetsRequest {
             group_id: (&reset.group).into(),
             token: (&reset.token).into(),
-            expected_generation: -1,
+            expected_generation: ANY_GENERATION,
             mode: i8::from(reset.fence),
             must_exist: false,
             topics: topics.collect(),
@@ -235,7 +239,7 @@ impl Admin {
         let body = ResetGroupOffsetsRequest {
             group_id: group.into(),
             token: token.into(),
-            expected_generation: i32::MAX,
+            expected_generation: IMPOSSIBLE_GENERATION,
             mode: 0,
             topics: vec![placeholder],
             ..Default::default()

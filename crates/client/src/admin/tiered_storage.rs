@@ -80,7 +80,7 @@ impl Admin {
             object_errors: Vec::new(),
             restore: Restorability::NotChecked("no broker reports a bucket"),
         };
-        // An unknown time is the minimum.
+        // The earliest of the brokers' times. One unknown time makes it unknown, since `None` is less than `Some`.
         let mut until_ms = Some(i64::MAX);
         let mut damage = Vec::new();
         for id in metadata.brokers.into_keys() {

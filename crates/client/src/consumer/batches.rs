@@ -107,7 +107,7 @@ impl BatchFetch<'_> {
                 .try_into()
                 .unwrap_or(i32::MAX),
             isolation_level: i8::from(self.isolation == Isolation::Committed),
-            session_epoch: -1,
+            session_epoch: super::NO_SESSION_EPOCH,
             topics: vec![FetchTopic {
                 topic: self.topic.into(),
                 topic_id: self.topic_id,
@@ -119,7 +119,7 @@ impl BatchFetch<'_> {
         let timeout = cluster.options().request_timeout.saturating_add(self.max_wait);
         let response = connection.send_with_version(&request, version, timeout).await?;
         Error::check(response.error_code, || format!("a fetch from broker {leader}"), None)?;
-        // The broker would not read another request before then, so that one could time out.
+        // A throttling broker reads no request during this time, so an earlier one could time out.
         if let Ok(ms @ 1..) = u64::try_from(response.throttle_time_ms) {
             cluster.world().clock.sleep(Duration::from_millis(ms)).await;
         }
@@ -137,10 +137,10 @@ impl BatchFetch<'_> {
         let partition = &TopicPartition::new(self.topic, data.partition_index);
         Error::check(data.error_code, || format!("{partition} at offset {offset}"), None)?;
         let bytes = data.records.map(Records::into_bytes).unwrap_or_default();
-        let aborted = data
-            .aborted_transactions
-            .filter(|_| self.isolation == Isolation::Committed)
-            .unwrap_or_default();
+        let aborted = match self.isolation {
+            Isolation::Committed => data.aborted_transactions.unwrap_or_default(),
+            Isolation::Uncommitted => Vec::new(),
+        };
         let mut markers = BatchDecoder {
             partition,
             next_offset: 0,

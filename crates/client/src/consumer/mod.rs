@@ -24,6 +24,9 @@ use crate::error::Error;
 const TOPIC_ID_MIN_VERSION: i16 = 13;
 /// The first version of Fetch that compares leader epochs.
 const EPOCH_MIN_VERSION: i16 = 12;
+const NO_EPOCH: i32 = -1;
+/// The session epoch of a fetch that neither uses nor creates a session (KIP-227).
+const NO_SESSION_EPOCH: i32 = -1;
 /// The first Fetch version that includes the consumer's rack.
 const RACK_MIN_VERSION: i16 = 11;
 /// How long a preferred read replica is used before fetching from the leader again.
@@ -293,10 +296,14 @@ impl Consumer {
             let entry = FetchPartition {
                 partition: partition.partition,
                 fetch_offset: position.next_offset,
-                last_fetched_epoch: position
-                    .last_epoch
-                    .filter(|_| self.options.detects_truncation && version >= EPOCH_MIN_VERSION)
-                    .unwrap_or(-1),
+                last_fetched_epoch: match position.last_epoch {
+                    Some(epoch)
+                        if self.options.detects_truncation && version >= EPOCH_MIN_VERSION =>
+                    {
+                        epoch
+                    }
+                    _ => NO_EPOCH,
+                },
                 partition_max_bytes: self.options.partition_max_bytes,
                 ..Default::default()
             };
@@ -315,7 +322,7 @@ impl Consumer {
             min_bytes: self.options.min_bytes,
             max_bytes: self.options.max_bytes,
             isolation_level: i8::from(self.options.isolation == Isolation::Committed),
-            session_epoch: -1,
+            session_epoch: NO_SESSION_EPOCH,
             rack_id: match &self.options.rack {
                 Some(rack) if version >= RACK_MIN_VERSION => Str::from(rack),
                 _ => Str::default(),

@@ -57,7 +57,10 @@ impl SourceOffset {
 
     /// Returns where the group continues, given a log end that was read before this offset.
     pub fn position(&self, earlier_end: Option<i64>) -> i64 {
-        earlier_end.filter(|_| self.is_drained()).map_or(self.offset, |end| end.max(self.offset))
+        match earlier_end {
+            Some(end) if self.is_drained() => end.max(self.offset),
+            _ => self.offset,
+        }
     }
 }
 
@@ -131,7 +134,7 @@ impl MirrorSource {
                     .filter(|group| check(group.error_code).is_err_and(|error| is_denied(&error)));
                 denied.map(|group| group.group_id.to_string()).collect()
             }
-            // Nothing shows that they are visible.
+            // Without a response, no group is known to be visible.
             Err(_) => ids.clone(),
         }
     }

@@ -8,6 +8,7 @@ use wire::offset_for_leader_epoch::request::{OffsetForLeaderPartition, OffsetFor
 use wire::{ErrorCode, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
 use super::{MirrorSource, check, no_result};
+use crate::admin::offsets::CONSUMER_REPLICA_ID;
 use crate::{ClusterMetadata, Error, TopicPartition};
 
 /// A result for each requested partition.
@@ -106,7 +107,7 @@ impl MirrorSource {
             });
             let isolation_level = i8::from(position == Position::LastStable);
             let request = ListOffsetsRequest {
-                replica_id: -1,
+                replica_id: CONSUMER_REPLICA_ID,
                 isolation_level,
                 topics: topics.collect(),
                 ..Default::default()
@@ -146,7 +147,7 @@ impl MirrorSource {
                 ..Default::default()
             });
             let request = OffsetForLeaderEpochRequest {
-                replica_id: -1,
+                replica_id: CONSUMER_REPLICA_ID,
                 topics: topics.collect(),
                 ..Default::default()
             };

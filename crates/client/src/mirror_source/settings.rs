@@ -59,7 +59,8 @@ impl DescribedSettings {
             if is_override && !entry.is_mirrored {
                 own_keys.insert(key.clone());
             }
-            if let Some(value) = entry.value.filter(|_| is_override || kind == SettingsKind::Topic)
+            if (is_override || kind == SettingsKind::Topic)
+                && let Some(value) = entry.value
             {
                 values.insert(key, value);
             }

@@ -290,7 +290,10 @@ impl Producer {
             true if commit && failure.is_none() => control.commit().await,
             true => control.abort().await,
         };
-        failure.filter(|_| commit).map_or(ended, Err)
+        match failure {
+            Some(error) if commit => Err(error),
+            _ => ended,
+        }
     }
 
     fn build(cluster: Cluster, options: ProducerOptions, transaction: Option<Transaction>) -> Self {

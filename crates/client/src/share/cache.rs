@@ -31,8 +31,11 @@ impl BatchCache {
     /// Returns the batch that the broker has sent, or the one that it has left out.
     pub(super) fn resolve(&mut self, partition: PartitionKey, sent: Bytes) -> Bytes {
         let index = self.0.iter().position(|it| it.partition == partition);
-        let kept = index.and_then(|it| self.0.remove(it)).filter(|_| sent.is_empty());
-        let batch = kept.map_or(sent, |it| it.batch);
+        let kept = index.and_then(|it| self.0.remove(it));
+        let batch = match kept {
+            Some(kept) if sent.is_empty() => kept.batch,
+            _ => sent,
+        };
         if let Ok(header) = Header::parse(&batch)
             && header.size == batch.len()
             && header.record_count > 1

@@ -321,7 +321,10 @@ impl ShareConsumer {
             }
         }
         self.empty_polls = if poll_result.deliveries.is_empty() { self.empty_polls + 1 } else { 0 };
-        failure.filter(|_| poll_result.deliveries.is_empty()).map_or(Ok(poll_result), Err)
+        match failure {
+            Some(error) if poll_result.deliveries.is_empty() => Err(error),
+            _ => Ok(poll_result),
+        }
     }
 
     /// Moves on to the next broker if this one's turn is over. Returns how long the fetch may wait.

@@ -693,9 +693,9 @@ impl BrokerConfig {
             let listener = listeners.find(|listener| listener.port == address.port)?;
             Some(Listener { name: listener.name.clone(), ..address })
         };
-        match local_address().filter(|_| self.has_controller_role()) {
-            Some(address) => Ok(Some(address)),
-            None => Err(ConfigError::UnknownVoters { servers: servers.clone() }),
+        match local_address() {
+            Some(address) if self.has_controller_role() => Ok(Some(address)),
+            _ => Err(ConfigError::UnknownVoters { servers: servers.clone() }),
         }
     }
 

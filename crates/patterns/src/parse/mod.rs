@@ -224,7 +224,9 @@ impl Parser {
             (min, max) => number(min).zip(number(max)),
         };
         let count_max = if is_java { i32::MAX as usize } else { RE2_COUNT_MAX };
-        match counts.filter(|_| self.accept(&format!("{{{text}}}"))) {
+        let is_repetition = counts.is_some() && self.accept(&format!("{{{text}}}"));
+        let counts = if is_repetition { counts } else { None };
+        match counts {
             None if is_java => invalid(r"'{' starts no repetition; hint: write \{"),
             Some((min, max))
                 if min > max.min(count_max) || (max > count_max && max != UNBOUNDED) =>

@@ -71,9 +71,8 @@ pub(super) fn re2(name: &str) -> Result<Set> {
         "Any" => class("(?s:.)"),
         "Cn" => None,
         "C" => class(r"[\p{Cc}\p{Cf}\p{Co}]"),
-        _ => {
-            category(name).or_else(|| script(name).filter(|_| name.starts_with(char::is_uppercase)))
-        }
+        _ if name.starts_with(char::is_uppercase) => category(name).or_else(|| script(name)),
+        _ => category(name),
     };
     set.map_or_else(|| invalid(format!("{name:?} is not a Unicode category or script")), Ok)
 }
@@ -94,9 +93,10 @@ pub(super) fn java(name: &str, flags: Flags) -> Result<Set> {
             .or_else(|| binary(name, ignores_case))
             .or_else(|| java_category(name, ignores_case))
             .or_else(|| script(name))
+    } else if flags.has_unicode_classes {
+        unicode_posix(name, ignores_case).or_else(|| java_category(name, ignores_case))
     } else {
-        let unicode = unicode_posix(name, ignores_case).filter(|_| flags.has_unicode_classes);
-        unicode.or_else(|| java_category(name, ignores_case))
+        java_category(name, ignores_case)
     };
     set.map_or_else(|| invalid(format!("{name:?} is not a character property")), Ok)
 }

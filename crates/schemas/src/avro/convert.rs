@@ -197,7 +197,7 @@ impl<'a> Encoder<'a> {
     fn value(&mut self, kind: usize, value: &Value, depth: usize) -> Result {
         self.budget.spend(1 + value.as_str().map_or(0, |text| text.len() / 16))?;
         let (plan, is_default) = (self.plan, self.is_default);
-        if let Some(decimal) = plan.decimals.get(&kind).filter(|_| !is_default) {
+        if !is_default && let Some(decimal) = plan.decimals.get(&kind) {
             match plan.types[kind] {
                 Type::Fixed(_, size) => self.out.extend(decimal.encode(value, Some(size))?),
                 _ => self.length_prefixed(&decimal.encode(value, None)?),

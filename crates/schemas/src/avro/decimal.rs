@@ -74,9 +74,10 @@ impl Decimal {
         let unscaled: BigInt = format!("{sign}0{digits}").parse().expect("it has only digits");
         let bytes = unscaled.to_signed_bytes_be();
         let size = size.unwrap_or(bytes.len());
-        let Some(padding) = size.checked_sub(bytes.len()).filter(|_| size <= DIGITS_MAX) else {
-            bail!("the decimal cannot be written in {size} bytes")
-        };
+        if size < bytes.len() || size > DIGITS_MAX {
+            bail!("the decimal cannot be written in {size} bytes");
+        }
+        let padding = size - bytes.len();
         Ok([vec![if bytes[0] < 0x80 { 0 } else { 0xff }; padding], bytes].concat())
     }
 }

@@ -92,8 +92,8 @@ impl<'a> Comparison<'a> {
             .map_or(&constants[..], Vec::as_slice)
             .iter()
             .map(|it| (type_of(it), Some(it)));
-        let non_enum_types =
-            TYPES[2..].iter().filter(|_| enum_values.is_none()).map(|kind| (*kind, None));
+        let other_types = if enum_values.is_none() { &TYPES[2..] } else { &[] };
+        let non_enum_types = other_types.iter().map(|kind| (*kind, None));
         for (kind, value) in values.chain(non_enum_types) {
             self.budget.spend(nodes.iter().map(|it| budget_cost(it)).sum())?;
             if nodes.iter().all(|node| {
@@ -416,9 +416,8 @@ fn additional(node: &Node) -> Option<usize> {
 
 /// The subschema of `keyword`, if no other part of the node can evaluate an item.
 fn unevaluated(node: &Node, keyword: &str) -> Option<usize> {
-    node.all(keyword)
-        .next()
-        .filter(|_| node.in_place().chain(node.all("contains")).next().is_none())
+    let has_other_parts = node.in_place().chain(node.all("contains")).next().is_some();
+    if has_other_parts { None } else { node.all(keyword).next() }
 }
 
 fn is_false_schema(node: &Node) -> bool {

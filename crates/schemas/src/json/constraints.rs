@@ -128,11 +128,8 @@ impl Case<'_> {
     }
 
     fn check_size(&self, reader: &Node, min: &str, max: &str) -> Result {
-        let required = self
-            .nodes
-            .iter()
-            .filter_map(|it| it.get("required").as_array())
-            .filter(|_| self.kind == "object");
+        let objects = if self.kind == "object" { self.nodes } else { &[] };
+        let required = objects.iter().filter_map(|it| it.get("required").as_array());
         let min_size = self
             .numbers(min)
             .chain(self.size())

@@ -228,7 +228,8 @@ fn read(schema: &Value, draft: Draft) -> Result<(Node, Vec<Subschema<'_>>)> {
     }
     let ignores_siblings = schema["$ref"].is_string()
         && matches!(draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7);
-    for (key, value) in schema.as_object().filter(|_| !ignores_siblings).into_iter().flatten() {
+    let keywords = if ignores_siblings { None } else { schema.as_object() };
+    for (key, value) in keywords.into_iter().flatten() {
         let key = match key.as_str() {
             "dependencies" => "dependentSchemas",
             key if !draft.is_known_keyword(key) => continue,

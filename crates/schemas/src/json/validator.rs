@@ -53,7 +53,10 @@ pub(super) fn build(
 fn translations(graph: &Graph) -> Option<Renames> {
     let mut renames = Renames::new();
     for (text, pattern) in graph.name_patterns().collect::<BTreeMap<_, _>>() {
-        let java = Java::parse(text).ok().filter(|_| pattern.is_java())?;
+        if !pattern.is_java() {
+            return None;
+        }
+        let java = Java::parse(text).ok()?;
         let mut translated =
             if graph.names_backtrack { java.to_fancy_syntax() } else { java.to_linear_syntax() }?;
         // Different patterns can have the same translation, but the keys must stay distinct.

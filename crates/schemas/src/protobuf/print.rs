@@ -131,7 +131,9 @@ impl Printer {
             let mut oneofs = BTreeSet::new();
             for field in out.ordered(message.fields()) {
                 let proto = field.field_descriptor_proto();
-                match field.containing_oneof().filter(|_| !proto.proto3_optional()) {
+                // The descriptor of an `optional` field has a oneof that the source does not show.
+                let oneof = if proto.proto3_optional() { None } else { field.containing_oneof() };
+                match oneof {
                     None => {
                         out.declare_earlier(proto, &field.kind(), &mut pending);
                         out.field(proto, &field.kind(), &field.options(), &mut pending);
@@ -205,7 +207,7 @@ impl Printer {
         if self.is_java && !sorts {
             fields.sort_by_key(|it| {
                 let proto = it.field_descriptor_proto();
-                let oneof = proto.oneof_index.filter(|_| !proto.proto3_optional());
+                let oneof = if proto.proto3_optional() { None } else { proto.oneof_index };
                 (it.is_group() && oneof.is_none(), oneof, it.is_group())
             });
         }

@@ -42,7 +42,7 @@ impl Call<'_> {
             [Kind::VersionSoftDeleted, Kind::VersionNotSoftDeleted],
         )?;
         self.delete(subject, &[(number, version)])?;
-        // Another version, or none, would silently decide what the topic accepts.
+        // Without its declared version, the topic would silently validate against another one, or none.
         if self.state.own_settings(subject).declared_version == Some(number)
             && !version.deleted
             && self.state.versions_of(subject, false).any(|it| it.0 != number)
@@ -199,14 +199,15 @@ impl Call<'_> {
             let message = "reservedMaxId needs the mode IMPORT for the whole registry";
             return Err(ApiError::new(Kind::InvalidMode, message));
         }
-        // Another one: `skipIds` are left unused at the end of an import. A repeated request skips none.
+        // Also an extension: `skipIds` are left unused at the end of an import. A repeated request skips none.
         let skipped: Option<i32> = body.take("skipIds", Kind::InvalidMode)?;
         let ends_import =
             name.is_empty() && current.mode == Some(Mode::Import) && mode != current.mode;
         let last_id = self.last_id();
-        let after_skip = skipped
-            .filter(|_| ends_import)
-            .map(|count| last_id + count.min((i32::MAX - last_id) / 2));
+        let after_skip = match skipped {
+            Some(count) if ends_import => Some(last_id + count.min((i32::MAX - last_id) / 2)),
+            _ => None,
+        };
         if let Some(id) = reserved.or(after_skip).filter(|id| *id > last_id) {
             self.records
                 .push(Key::LastId.to_record(&LastId { id, restores: self.context.restores }));
@@ -262,7 +263,7 @@ impl Call<'_> {
             self.state.own_settings(subject),
         );
         if settings != before {
-            // A declaration needs a version, so their number is bounded.
+            // A declaration needs no capacity check, because its subject already has a version.
             if before == Settings::default() && settings.declared_version.is_none() {
                 self.check_capacity(subject)?;
             }

@@ -211,9 +211,10 @@ impl<'a> Checker<'a> {
     ) -> Result<Arc<Validator>, Failure> {
         let existing = lock(&definition.validator).upgrade();
         let Some(cache) = self.cache else {
-            return existing
-                .filter(|_| definition.schema_type != Format::Json)
-                .ok_or(Failure::Deferred);
+            return match existing {
+                Some(existing) if definition.schema_type != Format::Json => Ok(existing),
+                _ => Err(Failure::Deferred),
+            };
         };
         if let Some(existing) = existing {
             return Ok(existing);

@@ -40,7 +40,8 @@ impl State {
             (Some(PrintedForm::Protobuf(sent)), Some(PrintedForm::Protobuf(stored))) => {
                 let is_reordered = sent.with_maps_last == stored.with_maps_last
                     || (normalizes && sent.normalized == stored.normalized);
-                // Printers move map fields up. An author who moves them down wants a new version.
+                // Printers move map fields to the front, so that order is not a change. Moving them back is the
+                // author's own change, and makes a new version.
                 sent.as_declared == stored.as_declared
                     || (is_reordered && (sent.has_maps_first || stored.has_maps_last))
             }

@@ -17,6 +17,8 @@ use crate::framing::{Guid, SchemaId};
 use crate::limits::{REFERENCES_MAX, check_name};
 use crate::{Budget, Error, Format, Schema, protobuf};
 
+/// The version with which a reference asks for the latest one.
+const LATEST_VERSION: i32 = -1;
 /// Maximum number of versions of one subject, including soft-deleted ones. Deleting them all must
 /// fit in one batch.
 const VERSIONS_MAX: usize = 10_000;
@@ -149,14 +151,13 @@ impl Call<'_> {
         }
         self.check_capacity(subject)?;
         let versions: Vec<_> = self.state.versions_of(subject, true).collect();
-        let next = versions
-            .last()
-            .map_or(0, |it| it.0)
-            .checked_add(1)
-            .filter(|_| versions.len() < VERSIONS_MAX);
-        let next = next.ok_or_else(|| {
-            ApiError::not_permitted(format!("A subject can have at most {VERSIONS_MAX} versions"))
-        })?;
+        let next = match versions.last().map_or(0, |it| it.0).checked_add(1) {
+            Some(next) if versions.len() < VERSIONS_MAX => next,
+            _ => {
+                let message = format!("A subject can have at most {VERSIONS_MAX} versions");
+                return Err(ApiError::not_permitted(message));
+            }
+        };
         let number = candidate.version.unwrap_or(next);
         let id = match (is_import, candidate.id) {
             (true, Some(id)) => self.check_import(subject, &candidate, id, number)?,
@@ -368,12 +369,17 @@ impl Call<'_> {
         let mut text: String = body.take("schema", Kind::InvalidSchema)?.unwrap_or_default();
         let id = body.take("id", Kind::InvalidSchema)?.filter(|id| *id > 0);
         let version = body.take("version", Kind::InvalidVersion)?.filter(|version| *version > 0);
-        let guid = body.take("guid", Kind::InvalidSchema)?.filter(|_| id.is_some());
+        let guid = body.take("guid", Kind::InvalidSchema)?;
+        let guid = if id.is_some() { guid } else { None };
         let mut references = self.references(subject, &mut body)?;
         // An imported version is complete, and inherits nothing.
-        let latest = self.state.versions_of(subject, false).next_back().filter(|_| id.is_none());
+        let latest =
+            if id.is_some() { None } else { self.state.versions_of(subject, false).next_back() };
         let latest = latest.map(|(_, it)| self.state.definition(subject, it.id)).transpose()?;
-        if let Some(latest) = latest.filter(|_| text.is_empty() && !requested.is_empty()) {
+        if text.is_empty()
+            && !requested.is_empty()
+            && let Some(latest) = latest
+        {
             (format, text) = (latest.schema_type, latest.schema.clone());
             references.clone_from(&latest.references);
         }
@@ -452,7 +458,7 @@ impl Call<'_> {
             check_name(name.len())?;
             *subject = qualify(context_of(parent), subject);
             self.authorize(Action::Read, Some(subject))?;
-            if *version == -1 {
+            if *version == LATEST_VERSION {
                 let latest = self.state.versions_of(subject, false).next_back();
                 *version = latest
                     .ok_or_else(|| {

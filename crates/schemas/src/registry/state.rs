@@ -388,7 +388,10 @@ impl State {
             compatibility: own.compatibility.or(outer.compatibility),
             normalize: own.normalize.or(outer.normalize),
             validate_new_schemas: own.validate_new_schemas.or(outer.validate_new_schemas),
-            mode: own.mode.filter(|_| outer.mode != Some(Mode::ReadonlyOverride)).or(outer.mode),
+            mode: match outer.mode {
+                Some(Mode::ReadonlyOverride) => outer.mode,
+                _ => own.mode.or(outer.mode),
+            },
             declared_version: None,
         })
     }

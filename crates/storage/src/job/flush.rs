@@ -221,10 +221,12 @@ impl FlushJob {
             ignore_not_found(result).map_err(|error| flush_error(&index.path, error))?;
         }
         let metadata = self.dir.join(name::PARTITION_METADATA);
-        let metadata = self
-            .topic_id
-            .filter(|_| !disk.exists(&metadata))
-            .map(|id| (metadata, name::metadata_text(id).into_bytes()));
+        let metadata = match self.topic_id {
+            Some(id) if !disk.exists(&metadata) => {
+                Some((metadata, name::metadata_text(id).into_bytes()))
+            }
+            _ => None,
+        };
         let snapshots = self
             .snapshots
             .iter()

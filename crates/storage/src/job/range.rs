@@ -61,7 +61,7 @@ impl FileRead {
                 .filter(|(run, _)| run.bytes.end - run.bytes.start >= min_bytes as u64)
         };
         let (mut run, has_more) = find_run()?;
-        let file = part.file.as_ref().filter(|_| run.offsets.start >= self.request.from);
+        let file = if run.offsets.start >= self.request.from { part.file.as_ref() } else { None };
         let Some(file) = file else {
             if has_more {
                 self.request.limit = run.offsets.end;

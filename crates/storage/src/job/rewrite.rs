@@ -86,7 +86,10 @@ impl SegmentRewriter {
                 return Ok(());
             }
             let scanned = scan_keys(batch, |record, key| {
-                let Some(key) = key.filter(|_| record.offset >= from) else { return };
+                let Some(key) = key else { return };
+                if record.offset < from {
+                    return;
+                }
                 if offset_map.is_full() {
                     // The next pass handles the remaining keys.
                     first_unmapped.get_or_insert(record.offset);
@@ -191,7 +194,9 @@ Some(unchanged())
         let mut scan = Scan::new(&*file, 0, segment.size, offsets, ScanDepth::Checksums);
         let mut paced_end = 0;
         loop {
-            if let Some(pace) = self.pace.as_ref().filter(|_| scan.position() >= paced_end) {
+            if let Some(pace) = &self.pace
+                && scan.position() >= paced_end
+            {
                 let end = (scan.position() + PACED_BYTES).min(segment.size);
                 pace.wait(end - paced_end);
                 paced_end = end;

@@ -131,7 +131,7 @@ impl Header {
         let product = u128::from(lsn ^ self.salt) * 0x9e37_79b9_7f4a_7c15;
         let [a, b, c, d] = [0, 32, 64, 96]
             .map(|shift| u32::try_from((product >> shift) & 0xffff_ffff).expect("32 bits"));
-        // Zeros are never a tag.
+        // Set one bit, so that zeroed bytes never look like a tag.
         [(b ^ c) | 1, a ^ d]
     }
 }

@@ -127,7 +127,7 @@ impl Journal {
         let read = |name: &str| {
             if_found(self.disk.read(&self.root.join(name))).map(Option::unwrap_or_default)
         };
-        // The copy is written first.
+        // Prefer the copy. It is written before the original, so it is never the older one.
         let copy = read("meta.properties.copy")?;
         let original = read("meta.properties")?;
         let original = String::from_utf8_lossy(&original);

@@ -41,7 +41,9 @@ impl Journal {
                 return Ok(DurableBy::Segment);
             }
             let lsn = writer.end;
-            if let Some(run) = runs.open.last().filter(|_| runs.is_growing) {
+            if runs.is_growing
+                && let Some(run) = runs.open.last()
+            {
                 // Without a copy of its first entry, one bad bit or block would lose the whole run.
                 let is_in_first_block =
                     |lsn: Lsn| lsn / BLOCK <= (run.lsn + BEGIN_BYTES_MAX) / BLOCK;

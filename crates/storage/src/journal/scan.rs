@@ -79,7 +79,7 @@ impl<'a> Reader<'a> {
 /// A run that has not ended.
 pub(super) struct OpenRun {
     pub segment: SegmentId,
-    /// The lowest position to which it was truncated.
+    /// The lowest position to which it was truncated, or `u64::MAX` if it never was.
     pub limit: u64,
 }
 
@@ -117,7 +117,7 @@ impl Contents {
             }
         }
         gaps.push(expected);
-        // A gap that nothing shows to have been synced is the end, where a write may be torn.
+        // A gap below the synced position is damage. The first one above it may be a torn write, and ends the journal.
         let (damaged, torn) = gaps.split_at(gaps.partition_point(|gap| *gap < synced));
         let end = torn.first().copied().unwrap_or(expected);
         assert!((header.start..=header.limit()).contains(&end), "the entries are in the chunks");

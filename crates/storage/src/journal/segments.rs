@@ -121,7 +121,7 @@ impl SegmentState {
                 Some(end) => assert_eq!(end, position, "a buffer has no gap"),
             }
             if buffer.bytes.len() + bytes.len() > buffer.bytes.capacity() {
-                // Doubling would waste a third of the budget.
+                // Grow by a quarter. Doubling the capacity would leave a third of the budget unused.
                 buffer.bytes.reserve_exact(bytes.len() + buffer.bytes.len() / 4);
             }
             buffer.bytes.extend_from_slice(bytes);

@@ -55,7 +55,7 @@ impl Journal {
             return Ok(());
         }
         let chunk_bytes = limits.chunk_bytes();
-        // The logs get the last free space.
+        // On a nearly full disk, leave the free space to the logs.
         if self.disk.space(&self.root)?.available < 4 * SPARE_CHUNKS * chunk_bytes {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -109,7 +109,7 @@ impl Journal {
         let stats = self.stats();
         let wanted_limit = stats.end + free_bytes.max(SPARE_CHUNKS * header.chunk_bytes);
         let size_max = limits.file_bytes.min(CHUNKS_MAX * header.chunk_bytes);
-        // The logs get the last free space.
+        // On a nearly full disk, leave the free space to the logs.
         let available = self.disk.space(&self.root)?.available;
         let size_max =
             size_max.min(header.size() + (available / 16).min(SPARE_CHUNKS * header.chunk_bytes));

@@ -65,7 +65,7 @@ impl Target {
         let len = self.len.unwrap_or(0);
         let precedes_damage = contents.damage.is_some_and(|(_, last)| lsn < last);
         let follows_damage = contents.damage.is_some_and(|(first, _)| lsn > first);
-        // Comparing costs a read, and matters only before damage.
+        // Comparing the append with the segment costs a read, and matters only if damage follows it.
         let is_compared =
             precedes_damage && position < len && self.destination != Destination::OtherTopic;
         let stored = if position > len {
@@ -160,8 +160,8 @@ impl Targets {
                 let has_own_file = !target.has_topic_id
                     && (metadata_files.len() < METADATA_FILES_MAX
                         || metadata_files.contains_key(&topic));
-                target.metadata_file =
-                    Arc::clone(metadata_files.entry(topic.filter(|_| has_own_file)).or_default());
+                let key = if has_own_file { topic } else { None };
+                target.metadata_file = Arc::clone(metadata_files.entry(key).or_default());
                 targets.list.push(target);
             }
             targets.by_run.insert(*lsn, index);

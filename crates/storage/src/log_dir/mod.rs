@@ -346,8 +346,9 @@ impl LogDir {
         let found = inner.discovered.binary_search_by(|found| found.partition.cmp(partition));
         let found = found.ok().and_then(|index| inner.discovered[index].topic_id);
         let is_same_topic_id = stored_id.is_some() || found.is_none_or(|found| found == topic_id);
-        let checkpointed =
-            |offsets: &Offsets| offsets.get(partition).copied().filter(|_| is_same_topic_id);
+        let checkpointed = |offsets: &Offsets| {
+            if is_same_topic_id { offsets.get(partition).copied() } else { None }
+        };
         let log_start = checkpointed(&inner.checkpoints.log_starts);
         let params = LoadParams {
             disk: &*inner.disk,
@@ -465,7 +466,8 @@ impl LogDir {
     /// Performs blocking I/O.
     pub fn record_boot_id(&self) {
         let Inner { disk, root, is_same_boot, .. } = &*self.inner;
-        if let Some(boot_id) = disk.boot_id(root).filter(|_| !is_same_boot)
+        if !is_same_boot
+            && let Some(boot_id) = disk.boot_id(root)
             && let Err(error) = disk.write_atomic(&root.join(BOOT_ID_FILE), boot_id.as_bytes())
         {
             tracing::warn!(

@@ -32,7 +32,7 @@ impl PartitionLog {
         for parsed in Batches::new(batches) {
             let parsed = match parsed {
                 Ok(parsed) => parsed,
-                // A batch in an old format is reported once it comes first.
+                // Stop before a batch in an old format. It is reported when a later fetch starts with it.
                 Err(BatchError::Truncated { .. } | BatchError::Magic(0 | 1)) => break,
                 Err(error) => return Err(AdmitError::Corrupt(error).into()),
             };

@@ -64,7 +64,10 @@ impl PartitionLog {
                 is_direct.then(|| DirectWriter::new(direct_writes))
             }
         };
-        if let Some(active) = segments.active().filter(|_| is_direct && new_base.is_none()) {
+        if is_direct
+            && new_base.is_none()
+            && let Some(active) = segments.active()
+        {
             active.cache.before_direct_write(active.size);
         }
         let buffers = self.queue.take_buffers(count, self.write_policy.has_readers());

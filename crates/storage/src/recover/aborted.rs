@@ -68,7 +68,10 @@ pub(super) fn restore(
                 *now_ms,
             )?);
         }
-        let replay = earlier_replay.as_ref().filter(|_| !is_well_formed).unwrap_or(loaded);
+        let replay = match &earlier_replay {
+            Some(earlier) if !is_well_formed => earlier,
+            _ => loaded,
+        };
         let trusted_below = if is_well_formed {
             loaded.replay_start.max(params.recovery_point.unwrap_or(0))
         } else {

@@ -137,7 +137,7 @@ pub(crate) fn open(params: LoadParams<'_>) -> Result<(LoadedLog, RecoveryReport)
     let path = dir.join(name::JOURNAL_DAMAGE);
     let result = recover(params);
     let marked = match &result {
-        // The repair and the start after it have to know.
+        // Leave a marker, so that the repair and the next start know of the journal's damage.
         Err(OpenError::Quarantined { .. } | OpenError::MissingStart { .. })
             if has_journal_damage && disk.exists(&dir) =>
         {

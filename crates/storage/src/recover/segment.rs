@@ -106,7 +106,9 @@ pub(super) fn open(
         (opened.problem, opened.is_padded) = (None, true);
     }
     // An empty index has no file, so it does not count as missing.
-    let rebuild_reason = rebuild_reason.filter(|_| opened.segment.offset_index.len() > 0);
+    if opened.segment.offset_index.len() == 0 {
+        rebuild_reason = None;
+    }
     opened.segment.indexes_synced = is_synced && rebuild_reason.is_none();
     // Add a sealed segment's final time index entry, unless the scan has just added it.
     if next_base.is_some() {

@@ -181,7 +181,9 @@ impl SegmentReader<'_> {
                 header => header?,
             };
             let next = cursor + header.size as u64;
-            if let Some(next_bytes) = chunk.get(next, HEADER_LEN).filter(|_| next < self.size) {
+            if next < self.size
+                && let Some(next_bytes) = chunk.get(next, HEADER_LEN)
+            {
                 match self.check_order(cursor, &header, next_bytes) {
                     Err(_) if selected_bytes > 0 => break,
                     result => result?,
@@ -322,8 +324,10 @@ impl SegmentReader<'_> {
             return Err(self.corrupt(position, problem));
         }
         // A skipped batch may be below the log start, where older manifests have the wrong epoch.
-        let epoch = self.epochs.epoch_of(found).filter(|_| header.last_offset() >= fetch_offset);
-        if let Some(LeaderEpoch(epoch)) = epoch.filter(|epoch| epoch.0 != header.leader_epoch) {
+        if header.last_offset() >= fetch_offset
+            && let Some(LeaderEpoch(epoch)) = self.epochs.epoch_of(found)
+            && epoch != header.leader_epoch
+        {
             let problem = format!("leader epoch {} (expected {epoch})", header.leader_epoch);
             return Err(self.corrupt(position, problem));
         }

@@ -176,7 +176,7 @@ impl CopyJob {
     /// # Panics
     /// Panics unless all parts have been returned.
     pub fn manifest_entry(&self, epoch: LeaderEpoch, id: ObjectId) -> RemoteSegment {
-        let indexes_bytes = self.indexes_bytes.filter(|_| self.buffer.is_empty());
+        assert!(self.buffer.is_empty(), "all parts were returned");
         RemoteSegment {
             base: self.remote_segment.base,
             end: self.remote_segment.end,
@@ -184,7 +184,7 @@ impl CopyJob {
             id,
             newest_ms: self.remote_segment.summary().newest_ms,
             log_bytes: self.remote_segment.size,
-            index_bytes: indexes_bytes.expect("all parts were returned"),
+            index_bytes: self.indexes_bytes.expect("all parts were returned"),
             crc: self.crc.get(),
         }
     }

@@ -76,7 +76,10 @@ impl SegmentInspector {
     pub fn finish(self) -> Option<RemoteSegment> {
         let Self { entry, buffer, crc, .. } = self;
         let is_complete = entry.base < entry.end && RemoteSegmentIndexes::decode(&buffer).is_ok();
-        let indexes_bytes = u32::try_from(buffer.len()).ok().filter(|_| is_complete)?;
+        if !is_complete {
+            return None;
+        }
+        let indexes_bytes = u32::try_from(buffer.len()).ok()?;
         // If no record has a timestamp, use the time of the upload.
         let newest_ms = if entry.newest_ms >= 0 { entry.newest_ms } else { entry.id.created_ms() };
         Some(RemoteSegment { newest_ms, index_bytes: indexes_bytes, crc: crc.get(), ..entry })

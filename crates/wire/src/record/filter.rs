@@ -29,7 +29,7 @@ pub fn retain_records(
         has_tombstone |= retain && record.is_tombstone;
         retained.push(retain);
     })?;
-    let horizon_ms = horizon_ms.filter(|_| has_tombstone);
+    let horizon_ms = if has_tombstone { horizon_ms } else { None };
     if !retained.contains(&true) {
         return Ok(None);
     }

@@ -323,8 +323,10 @@ impl<R: BufRead> FieldReader<R> {
     #[inline]
     fn byte(&mut self) -> Result<u8, ScanError> {
         let buffer = self.input.fill_buf().map_err(|error| corrupt(self.codec, error))?;
-        let byte = buffer.first().copied().filter(|_| self.position < self.record_end);
-        let byte = byte.ok_or(RecordError::Truncated { index: self.index })?;
+        let byte = match buffer.first() {
+            Some(byte) if self.position < self.record_end => *byte,
+            _ => return Err(RecordError::Truncated { index: self.index }.into()),
+        };
         self.input.consume(1);
         self.position += 1;
         Ok(byte)

@@ -242,7 +242,7 @@ fn lock_exclusively(file: &fs::File) -> Result<(), Errno> {
             Err(Errno::WOULDBLOCK) => {}
             result => return result,
         }
-        // This fails if there is an owner.
+        // A shared lock fails only if another process holds the exclusive one.
         flock(file, FlockOperation::NonBlockingLockShared)?;
         flock(file, FlockOperation::Unlock)?;
         std::thread::sleep(LOCK_RETRY_INTERVAL);

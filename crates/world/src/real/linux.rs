@@ -142,8 +142,8 @@ fn page_bytes() -> u64 {
 
 /// Whether no other descriptor, in any process, has this file open. Returns `false` if that is unknown.
 pub(super) fn is_only_descriptor(file: &File) -> bool {
-    // The kernel grants a write lease only then. Opening the file while the lease is held would
-    // send a signal, for which SIGURG is chosen because it is ignored.
+    // The kernel grants a write lease only to a file's only descriptor. Opening the file while the
+    // lease is held sends a signal, so choose SIGURG, which is ignored.
     const F_SETSIG: libc::c_int = 10;
     let control = |command: libc::c_int, argument: libc::c_int| {
         #[expect(unsafe_code, reason = "no dependency wraps leases")]

@@ -41,7 +41,7 @@ impl Admin {
                 ..Default::default()
             });
             let request = OffsetForLeaderEpochRequest {
-                replica_id: -1,
+                replica_id: super::CONSUMER_REPLICA_ID,
                 topics: topics.collect(),
                 ..Default::default()
             };

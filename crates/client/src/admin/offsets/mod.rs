@@ -21,6 +21,10 @@ use crate::error::Error;
 
 /// The last version of OffsetCommit and OffsetFetch that identifies topics by name.
 pub(crate) const TOPIC_NAME_MAX_VERSION: i16 = 9;
+/// The replica ID in the requests of anyone but a follower.
+pub(crate) const CONSUMER_REPLICA_ID: i32 = -1;
+/// The generation in a commit that comes from outside the group.
+const NO_GENERATION: i32 = -1;
 /// The timestamp in a ListTimestamps response if offsets remain, but none of them holds a data record.
 pub const ONLY_MARKERS: i64 = -2;
 
@@ -154,7 +158,7 @@ impl Admin {
                 ..Default::default()
             });
             let body = ListOffsetsRequest {
-                replica_id: -1,
+                replica_id: CONSUMER_REPLICA_ID,
                 isolation_level: i8::from(isolation == Isolation::Committed),
                 topics: topics.collect(),
                 ..Default::default()
@@ -303,7 +307,7 @@ impl Admin {
     ) -> Result<(), Error> {
         let body = OffsetCommitRequest {
             group_id: group.into(),
-            generation_id_or_member_epoch: -1,
+            generation_id_or_member_epoch: NO_GENERATION,
             topics: commit_topics(offsets),
             ..Default::default()
         };
@@ -320,7 +324,7 @@ impl Admin {
         group: &str,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
-        self.commit_non_expiring_as(group, (-1, Str::EMPTY), offsets).await
+        self.commit_non_expiring_as(group, (NO_GENERATION, Str::EMPTY), offsets).await
     }
 
     /// Like [`Self::commit_non_expiring_offsets`], for a member in its generation.

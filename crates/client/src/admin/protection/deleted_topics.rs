@@ -13,6 +13,8 @@ use super::{DeletedTopicOperation, Object, ObjectKind};
 use crate::admin::{ConfigResource, OffsetSpec};
 use crate::{Admin, Error, Isolation, TopicPartition};
 
+const UNLIMITED_RETENTION: i64 = -1;
+
 /// The topics that can be undeleted.
 #[derive(Clone, Debug, Default)]
 pub struct DeletedTopics {
@@ -95,11 +97,10 @@ impl Admin {
             self.describe_configs(&ConfigResource::Topic(name.to_owned()), false).await?;
         let value =
             |key: &str| settings.get(key).and_then(|it| it.value.as_deref()).unwrap_or_default();
-        let declared = value("retention.ms")
-            .parse()
-            .ok()
-            .filter(|_| value("cleanup.policy").contains("delete"));
-        Ok(declared.into_iter().chain([retention_ms]).filter(|it| *it >= 0).min().unwrap_or(-1))
+        let deletes = value("cleanup.policy").contains("delete");
+        let declared = if deletes { value("retention.ms").parse().ok() } else { None };
+        let limits = declared.into_iter().chain([retention_ms]).filter(|it| *it >= 0);
+        Ok(limits.min().unwrap_or(UNLIMITED_RETENTION))
     }
 
     /// Returns the deleted topics of which a partition has no leader.
@@ -127,7 +128,7 @@ impl Admin {
 
     /// Counts the records that a swap would hide: those of the topic that has the name now.
     pub async fn preview_swap(&self, name: &str) -> Result<UndeletePreview, Error> {
-        self.count_records(name, -1).await
+        self.count_records(name, UNLIMITED_RETENTION).await
     }
 
     /// Fails while groups read the topic that a swap would replace. Their consumers would keep their positions, and

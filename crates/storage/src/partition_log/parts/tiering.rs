@@ -178,8 +178,8 @@ impl Tiering {
         let first = segments.all().front().filter(|it| it.base > log_start);
         let newest_ms = first.map_or(i64::MIN, |first| match self.deleted_range {
             Some(deleted) if deleted.end == first.base => deleted.newest_ms,
-            // After a restart or a reset, it is only known that they were accepted before this
-            // segment's records.
+            // After a restart or a reset, the deleted records' timestamps are unknown. They were accepted
+            // before this segment's records, so those give an upper bound. An empty segment gives none.
             _ if first.size == 0 => i64::MAX,
             _ => first.last_modified_ms.saturating_add(config.timestamp_after_max_ms),
         });

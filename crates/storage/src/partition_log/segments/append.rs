@@ -164,8 +164,8 @@ impl SegmentList {
         direct: Option<Arc<DirectWriter>>,
         now_ms: i64,
     ) {
-        if let Some(previous) =
-            self.segments.back_mut().filter(|_| new_base.is_some() || direct.is_none())
+        if (new_base.is_some() || direct.is_none())
+            && let Some(previous) = self.segments.back_mut()
         {
             previous.mark_trimmed();
         }

@@ -101,7 +101,11 @@ impl SegmentList {
         };
         let path = self.dir.file(segment.base, name::LOG);
         // While compaction swaps files, the cached log may not match the indexes on disk.
-        let cached = || segment.cache.file().filter(|_| self.swaps.snapshot().check(&path).is_ok());
+        let cached = || {
+            let file = segment.cache.file()?;
+            let is_swapping = self.swaps.snapshot().check(&path).is_err();
+            if is_swapping { None } else { Some(file) }
+        };
         SegmentPart {
             file: segment.file.clone().or_else(cached),
             cache: Arc::clone(&segment.cache),

@@ -87,7 +87,7 @@ impl SegmentList {
                 tracing::warn!(path = %path.display(), %error, "cannot copy a segment; truncating it in place");
                 return Ok(());
             }
-            // A move needs no room. It is the second choice, because a crash before the next rename leaves the
+            // Moving the file needs no free space. It is the second choice, because a crash before the next rename leaves the
             // log without this segment, which is then replicated again.
             (Err(_), Ok(())) => {
                 disk.rename(&path, &name::file(aside, segment.base, name::LOG))?;
