@@ -92,7 +92,6 @@ pub enum Login {
         scram: Option<Hash>,
         /// The user name.
         user: String,
-        /// The password.
         password: String,
     },
     /// OAUTHBEARER.

@@ -85,7 +85,6 @@ pub enum Error {
     Refused {
         /// The subject of the request, such as a topic, partition or group.
         context: String,
-        /// The error code.
         code: ErrorCode,
         /// The broker's error message, if any.
         message: Option<String>,

@@ -55,7 +55,6 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// Creates a topic partition.
     pub fn new(topic: impl Into<String>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }

@@ -7,7 +7,6 @@ use wire::Uuid;
 /// A snapshot of the cluster's brokers and topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
-    /// The cluster ID.
     pub cluster_id: Option<String>,
     /// The broker that is reported as the controller, if any.
     pub controller: Option<i32>,
@@ -30,18 +29,15 @@ pub struct Broker {
     pub rack: Option<String>,
 }
 
-/// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicMetadata {
     /// The topic ID; zero if the broker does not support topic IDs.
     pub id: Uuid,
-    /// Whether this is an internal topic.
     pub is_internal: bool,
     /// The partitions, by index.
     pub partitions: BTreeMap<i32, PartitionMetadata>,
 }
 
-/// A partition's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionMetadata {
     /// The leader's broker ID, if there is a leader.

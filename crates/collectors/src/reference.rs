@@ -15,7 +15,6 @@ omitted: for example, a broker without a bucket has no bucket metrics.
 
 /// The documented metrics of one program.
 pub struct Program {
-    /// The program's name.
     pub name: &'static str,
     /// An introduction to its metrics, in Markdown.
     pub description: &'static str,
@@ -25,9 +24,7 @@ pub struct Program {
 
 /// A group of related metrics in the reference.
 pub struct Chapter {
-    /// The chapter's title.
     pub title: &'static str,
-    /// The chapter's metrics.
     pub metrics: Vec<&'static Metric>,
 }
 

@@ -46,7 +46,6 @@ pub struct Synonym {
 /// A setting as reported by DescribeConfigs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigDescription {
-    /// The key.
     pub key: &'static str,
     /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,

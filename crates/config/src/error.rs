@@ -20,7 +20,6 @@ pub enum ConfigError {
     /// The value has the wrong type or is out of range.
     #[error("invalid value for {key}: {value:?}, expected {expected}")]
     Invalid {
-        /// The key.
         key: String,
         /// The value as written; `[hidden]` for a password.
         value: String,
@@ -30,7 +29,6 @@ pub enum ConfigError {
     /// The value enables a feature that this version does not support.
     #[error("{key} cannot be set to {value:?} in this version; hint: {hint}")]
     Refused {
-        /// The key.
         key: String,
         /// The value as written; `[hidden]` for a password.
         value: String,
@@ -40,7 +38,6 @@ pub enum ConfigError {
     /// The key belongs to a feature that this version does not support.
     #[error("{key} is not supported; hint: {hint}")]
     Unsupported {
-        /// The key.
         key: String,
         /// How to fix the error.
         hint: String,
@@ -48,7 +45,6 @@ pub enum ConfigError {
     /// The key cannot be changed while brokers run. Some programs look for Kafka's wording.
     #[error("Cannot update these configs dynamically: {key}; hint: {}", read_only_hint(*scope))]
     ReadOnly {
-        /// The key.
         key: String,
         /// The dynamic layer that the request tried to change.
         scope: Scope,
@@ -56,7 +52,6 @@ pub enum ConfigError {
     /// Two settings conflict.
     #[error("{key} = {value} conflicts with {other}; hint: {hint}")]
     Conflict {
-        /// The key.
         key: String,
         /// The key's value.
         value: String,

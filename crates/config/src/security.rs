@@ -32,9 +32,7 @@ impl Protocol {
 
 /// The effective security settings of one listener.
 pub struct ListenerSecurity {
-    /// The listener's name.
     pub name: String,
-    /// The listener's security protocol.
     pub protocol: Protocol,
     /// Whether only this machine can connect.
     pub is_loopback: bool,

@@ -11,7 +11,6 @@ use crate::value::{BucketUrl, FromText, Listener, QuorumVoter, ThrottledReplicas
 pub enum Kind {
     /// `true` or `false`, case-insensitive.
     Boolean = 1,
-    /// A string.
     String = 2,
     /// A signed 32-bit integer.
     Int = 3,

@@ -29,11 +29,8 @@ pub enum Compression {
     Producer,
     /// No compression.
     Uncompressed,
-    /// gzip.
     Gzip,
-    /// Snappy.
     Snappy,
-    /// LZ4.
     Lz4,
     /// Zstandard.
     Zstd,
@@ -60,7 +57,6 @@ pub enum Durability {
 /// Kafka's `replica.selector.class`, which selects the replica that consumers read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaSelector {
-    /// The leader.
     Leader,
     /// An in-sync replica in the consumer's rack, if there is one.
     RackAware,
@@ -146,7 +142,6 @@ pub struct QuorumVoter {
 pub enum BucketUrl {
     /// A bucket of an S3-compatible store.
     S3 {
-        /// The bucket's name.
         name: String,
         /// The key prefix, without leading or trailing slashes; may be empty.
         prefix: String,

@@ -21,7 +21,6 @@ use crate::segment::scan::{Scan, ScanDepth, ScanEnd, end_marker};
 /// An item found in a partition directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DumpEntry {
-    /// The topic ID.
     TopicId(TopicId),
     /// The leader epochs.
     Epochs(Vec<EpochStart>),
@@ -47,7 +46,6 @@ pub enum DumpEntry {
     },
     /// An aborted transaction, from the segment's `.txnindex`.
     Aborted {
-        /// The producer ID.
         producer_id: i64,
         /// The offset of the transaction's first record.
         first_offset: Offset,

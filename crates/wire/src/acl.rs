@@ -78,7 +78,6 @@ pub struct Acl {
     pub principal: String,
     /// The client's IP address, a CIDR range, or `*`.
     pub host: String,
-    /// The operation.
     pub operation: Operation,
     /// Allow or deny.
     pub permission: Permission,
@@ -107,15 +106,10 @@ impl Acl {
 pub struct AclFilter {
     /// The kind of resource.
     pub resource_type: Option<ResourceType>,
-    /// The resource's name.
     pub resource_name: Option<String>,
-    /// The pattern type.
     pub pattern_type: Option<PatternType>,
-    /// The principal.
     pub principal: Option<String>,
-    /// The host.
     pub host: Option<String>,
-    /// The operation.
     pub operation: Option<Operation>,
     /// Allow or deny.
     pub permission: Option<Permission>,

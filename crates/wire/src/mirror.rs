@@ -184,7 +184,6 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Creates a problem.
     pub fn new(reason: ProblemReason, message: impl std::fmt::Display) -> Self {
         Self { reason, message: message.to_string() }
     }

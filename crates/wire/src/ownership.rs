@@ -17,7 +17,6 @@ named_enum! {
     ObjectKind {
         /// The cluster itself, whose name is empty.
         Cluster,
-        /// A topic.
         Topic,
         /// A group of any type.
         Group,
@@ -31,21 +30,13 @@ named_enum! {
 named_enum! {
     /// A kind of resource.
     OwnerKind {
-        /// A `Cluster`.
         Cluster,
-        /// A `Topic`.
         Topic,
-        /// A `ConsumerGroup`.
         ConsumerGroup,
-        /// A `User`.
         User,
-        /// A `Schema`.
         Schema,
-        /// A `Mirror`.
         Mirror,
-        /// A `Connect`.
         Connect,
-        /// A `Connector`.
         Connector,
     }
 }
@@ -101,9 +92,7 @@ named_enum! {
 /// Something in the cluster that a resource can declare. It need not exist.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Object {
-    /// The kind.
     pub kind: ObjectKind,
-    /// The name.
     pub name: Arc<str>,
 }
 
@@ -123,11 +112,8 @@ impl fmt::Display for Object {
 /// A resource. Its text form is `Topic shop/orders`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The kind.
     pub kind: OwnerKind,
-    /// The namespace.
     pub namespace: Arc<str>,
-    /// The name.
     pub name: Arc<str>,
 }
 
@@ -208,7 +194,6 @@ impl fmt::Display for Ownership {
 /// A request to record or release the owner of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The object.
     pub object: Object,
     /// Its new state, or `None` to release it.
     pub ownership: Option<Ownership>,
@@ -225,7 +210,6 @@ pub enum Actor {
     Client,
     /// A person who uses the console.
     Console,
-    /// A resource.
     Resource(Owner),
 }
 

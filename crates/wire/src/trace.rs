@@ -15,7 +15,6 @@ pub struct TraceContext {
     /// The trace ID, shared by all work that the request causes on any broker. Also serves as the
     /// request ID.
     pub trace_id: u128,
-    /// The ID of this span.
     pub span_id: u64,
     /// Whether all spans of the trace are exported, regardless of their outcome.
     pub is_sampled: bool,

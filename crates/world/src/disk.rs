@@ -54,7 +54,6 @@ pub struct Space {
 pub trait Disk: Send + Sync {
     /// Opens the file at `path`.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory and its contents. Succeeds if it does not exist.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;

@@ -49,7 +49,6 @@ pub use tasks::{Pool, ResourceUsage, Tasks};
 /// A broker's interfaces to its environment. Cheap to clone.
 #[derive(Clone)]
 pub struct World {
-    /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The file system.
     pub disk: Arc<dyn Disk>,

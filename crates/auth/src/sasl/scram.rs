@@ -67,7 +67,6 @@ impl Hash {
 pub struct Verifier {
     /// The mechanism.
     pub hash: Hash,
-    /// The salt.
     pub salt: Vec<u8>,
     /// The iteration count.
     pub iterations: u32,
@@ -193,7 +192,6 @@ pub struct Client<'a> {
     pub hash: Hash,
     /// The user name.
     pub user: &'a str,
-    /// The password.
     pub password: &'a str,
     /// A new [`nonce`].
     pub nonce: &'a str,

@@ -12,7 +12,6 @@ use crate::error::Error;
 /// The result of DescribeCluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// The cluster ID.
     pub cluster_id: String,
     /// The broker that is reported as the controller, if any.
     pub controller: Option<i32>,

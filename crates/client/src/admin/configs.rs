@@ -19,7 +19,6 @@ const TOPICS_PER_REQUEST: usize = 100;
 /// A resource that has settings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResource {
-    /// A topic.
     Topic(String),
     /// A broker, or the defaults for all brokers if `None`.
     Broker(Option<i32>),
@@ -94,7 +93,6 @@ pub struct ConfigEntry {
 pub struct Synonym {
     /// Its key there.
     pub name: String,
-    /// The value.
     pub value: String,
     /// The level.
     pub source: ConfigSource,

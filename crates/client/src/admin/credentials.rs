@@ -27,7 +27,6 @@ pub struct NewCredential<'a> {
     pub user: &'a str,
     /// The mechanism.
     pub hash: Hash,
-    /// The password.
     pub password: &'a str,
     /// The iteration count, from [`scram::ITERATIONS`].
     pub iterations: u32,

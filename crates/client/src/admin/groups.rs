@@ -21,7 +21,6 @@ const IMPOSSIBLE_GENERATION: i32 = i32::MAX;
 /// An entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// The group ID.
     pub id: String,
     /// The group state, as Kafka names it; empty from old Kafka brokers.
     pub state: String,
@@ -33,7 +32,6 @@ pub struct GroupListing {
     pub coordinator: i32,
 }
 
-/// The description of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     /// The group type.
@@ -46,18 +44,15 @@ pub struct GroupDescription {
     pub protocol: String,
     /// The coordinator's broker ID.
     pub coordinator: i32,
-    /// The group's members.
     pub members: Vec<MemberDescription>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// The member ID.
     pub id: String,
     /// The group instance ID of a static member.
     pub instance_id: Option<String>,
-    /// The client ID.
     pub client_id: String,
     /// The client's host.
     pub host: String,

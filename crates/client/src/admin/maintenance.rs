@@ -16,7 +16,6 @@ use super::Admin;
 use crate::TopicPartition;
 use crate::error::Error;
 
-/// The result of a restart check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartCheckResult {
     /// Whether the brokers can be restarted now.
@@ -28,7 +27,6 @@ pub struct RestartCheckResult {
 /// One impact of restarting brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestartImpact {
-    /// The kind of impact.
     pub kind: ImpactKind,
     /// Whether the impact is accepted because every restart has it, even in a healthy cluster.
     pub is_accepted: bool,
@@ -56,7 +54,6 @@ pub enum ImpactKind {
 pub struct LeaseDescription {
     /// The broker that may be disrupted.
     pub broker: i32,
-    /// The lease holder.
     pub holder: String,
     /// The time until the lease expires, unless it is renewed.
     pub remaining: Duration,
@@ -76,9 +73,7 @@ pub enum DrainMode {
 /// The state and load of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDetails {
-    /// The broker ID.
     pub id: i32,
-    /// The broker epoch.
     pub epoch: i64,
     /// The broker's `host:port`.
     pub address: String,
@@ -180,7 +175,6 @@ impl BalancePlan {
 /// A planned move of a replica or a leadership to another broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedChange {
-    /// The partition.
     pub partition: TopicPartition,
     /// The source broker.
     pub from: i32,

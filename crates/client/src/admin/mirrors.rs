@@ -8,10 +8,8 @@ use wire::{AlterMirrorRequest, AlterMirrorResponse, DescribeMirrorsRequest, Str}
 use super::Admin;
 use crate::Error;
 
-/// A change to a mirror.
 #[derive(Clone, Copy, Debug)]
 pub struct MirrorChange<'a> {
-    /// The mirror's name.
     pub name: &'a str,
     /// What to do.
     pub operation: MirrorOperation,

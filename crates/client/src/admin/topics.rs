@@ -38,7 +38,6 @@ pub struct ChangedTopics {
 /// A topic to be created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// The topic name.
     pub name: String,
     /// The number of partitions; `None` uses the broker default.
     pub partitions: Option<i32>,

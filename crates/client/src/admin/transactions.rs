@@ -47,15 +47,11 @@ pub struct TransactionDescription {
 /// An open transaction, as a partition's leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// The partition.
     pub partition: TopicPartition,
-    /// The producer ID.
     pub producer_id: i64,
-    /// The producer epoch.
     pub producer_epoch: i16,
     /// The coordinator epoch of the producer's last marker, or -1.
     pub coordinator_epoch: i32,
-    /// The transaction's first offset.
     pub first_offset: i64,
 }
 

@@ -16,7 +16,6 @@ pub(super) const RECORD_HEADERS_MAX: usize = 10_000;
 
 /// A batch as the broker stores it.
 pub struct StoredBatch {
-    /// Its header.
     pub header: Header,
     /// Whether it has records for this reader. Markers and aborted batches have none.
     pub is_visible: bool,

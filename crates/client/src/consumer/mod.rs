@@ -42,7 +42,6 @@ pub enum Isolation {
     Committed,
 }
 
-/// Consumer options.
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
     /// How long a broker may wait for records.
@@ -79,14 +78,12 @@ impl Default for ConsumerOptions {
     }
 }
 
-/// A consumed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
     /// The topic's name.
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// The record's offset.
     pub offset: i64,
     /// The leader epoch in which the record was written.
     pub leader_epoch: i32,

@@ -17,7 +17,6 @@ const GROUPS_PER_REQUEST: usize = 500;
 /// A group of the source. The default is for one that is only known by name.
 #[derive(Clone, Debug, Default)]
 pub struct ListedGroup {
-    /// Whether it is a share group.
     pub is_share: bool,
     /// Whether its protocol uses group settings. The classic one does not.
     pub has_settings: bool,

@@ -21,7 +21,6 @@ pub enum Position {
     Start,
     /// The last stable offset.
     LastStable,
-    /// The high watermark.
     HighWatermark,
     /// The first record from this time on; -1 if there is none.
     Since(i64),
@@ -30,7 +29,6 @@ pub enum Position {
 /// The largest epoch of a log that is not above the requested one. Both fields are -1 if it is unknown.
 #[derive(Clone, Copy, Debug)]
 pub struct EpochEnd {
-    /// The epoch.
     pub epoch: i32,
     /// The offset after its records.
     pub end: i64,

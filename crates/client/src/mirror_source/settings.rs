@@ -17,9 +17,7 @@ const RESOURCES_PER_REQUEST: usize = 100;
 /// What has settings, with Kafka's number for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingsKind {
-    /// A topic.
     Topic = 2,
-    /// A group.
     Group = 32,
 }
 

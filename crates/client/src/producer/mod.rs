@@ -44,7 +44,6 @@ const RECORD_OVERHEAD: usize = 32;
 pub enum Acks {
     /// No acknowledgement.
     None,
-    /// The leader.
     Leader,
     /// All in-sync replicas.
     #[default]
@@ -61,7 +60,6 @@ impl Acks {
     }
 }
 
-/// Producer options.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
     /// The required acknowledgements.
@@ -128,7 +126,6 @@ impl ProducerRecord {
 /// The metadata of a delivered record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered {
-    /// The partition.
     pub partition: i32,
     /// The offset. `None` with [`Acks::None`], or if the broker reported only that the batch is a
     /// duplicate.

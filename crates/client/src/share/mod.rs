@@ -83,7 +83,6 @@ impl ShareOptions {
 /// The records that one poll acquired in a partition.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// The partition.
     pub partition: TopicPartition,
     /// The locked offsets.
     pub ranges: Vec<AcquiredRecords>,
@@ -94,7 +93,6 @@ pub struct Delivery {
     batches: Bytes,
 }
 
-/// The result of a poll.
 #[derive(Debug, Default)]
 pub struct PollResult {
     /// The acquired records.

@@ -46,7 +46,6 @@ impl MessageIndexes {
         message.child_messages().filter(|it| !self.implied.contains(it.full_name()))
     }
 
-    /// The message indexes of a message.
     pub(super) fn path(&self, message: &MessageDescriptor) -> Vec<usize> {
         let (mut path, position) = match message.parent_message() {
             Some(parent) => {

@@ -366,9 +366,7 @@ impl TimestampSearch {
 /// An aborted transaction that overlaps a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// The transaction's producer ID.
     pub producer_id: i64,
-    /// The transaction's first offset.
     pub first_offset: Offset,
     /// The offset of the abort marker.
     pub last_offset: Offset,

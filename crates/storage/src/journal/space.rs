@@ -21,7 +21,6 @@ const FILL_BYTES: usize = 32 << 10;
 /// Appends are buffered only while the volume has room for all buffers, and this much more.
 const HEADROOM_BYTES: u64 = 8 << 20;
 
-/// The limits of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalLimits {
     /// The size up to which its file grows.

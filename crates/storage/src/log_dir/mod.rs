@@ -84,7 +84,6 @@ impl DiscoveredPartition {
 /// One partition's entries in the checkpoint files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The partition.
     pub partition: TopicPartition,
     /// The offset below which the log is flushed to disk.
     pub recovery_point: Offset,

@@ -14,7 +14,6 @@ pub enum DecodeError {
     /// Bytes remain after the end of the message.
     #[error("{0} unexpected bytes at the end of the message")]
     TrailingBytes(usize),
-    /// A length is invalid.
     #[error("invalid length: {0}")]
     InvalidLength(i64),
     /// The number of elements, tags or bytes exceeds its limit.

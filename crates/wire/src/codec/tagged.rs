@@ -5,7 +5,6 @@ use bytes::Bytes;
 /// An undecoded tagged field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaggedField {
-    /// The field's tag.
     pub tag: u32,
     /// The field's content.
     pub bytes: Bytes,

@@ -15,9 +15,7 @@ const PROBLEMS_MAX: usize = 20;
 /// The partition that an operation is for. The request goes to its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TierPartition {
-    /// The topic.
     pub topic_id: Uuid,
-    /// The partition's index.
     pub index: i32,
 }
 
@@ -76,7 +74,6 @@ impl TierOperation {
         })
     }
 
-    /// Returns the request for this operation.
     pub fn request(self) -> TendTierRequest {
         let none = TierPartition::default();
         let (operation, partition, from_offset) = match self {

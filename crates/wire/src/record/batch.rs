@@ -175,7 +175,6 @@ impl Header {
         Codec::from_bits(self.attributes)
     }
 
-    /// Returns the timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & TIMESTAMP_TYPE_BIT == 0 {
             TimestampType::CreateTime

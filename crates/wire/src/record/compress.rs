@@ -29,7 +29,6 @@ pub enum Codec {
 /// A codec and its compression level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompressionConfig {
-    /// The compression codec.
     pub codec: Codec,
     /// The level: 1 to 9 for gzip, up to 22 for zstd, or `None` for the default. The other codecs
     /// ignore it.
@@ -65,7 +64,6 @@ pub enum CompressError {
     /// The data is not valid for the codec.
     #[error("invalid {codec} data: {detail}")]
     Corrupt {
-        /// The codec.
         codec: Codec,
         /// The codec's error message.
         detail: String,
@@ -73,7 +71,6 @@ pub enum CompressError {
     /// The output exceeds the size limit.
     #[error("records with compression {codec} exceed the limit of {limit} bytes")]
     TooLarge {
-        /// The codec.
         codec: Codec,
         /// The limit in bytes.
         limit: usize,

@@ -68,7 +68,6 @@ pub struct Record<'a> {
     headers: &'a [u8],
 }
 
-/// A record header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
     /// The header key, UTF-8 by convention.

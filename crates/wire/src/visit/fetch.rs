@@ -43,9 +43,7 @@ pub struct Fetch<'a> {
 /// One partition of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPartition<'a> {
-    /// The topic.
     pub topic: TopicRef<'a>,
-    /// The partition index.
     pub index: i32,
     /// The leader epoch known to the client; -1 if none.
     pub current_leader_epoch: i32,
@@ -66,9 +64,7 @@ pub struct FetchPartition<'a> {
 /// A partition to remove from the fetch session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForgottenPartition<'a> {
-    /// The topic.
     pub topic: TopicRef<'a>,
-    /// The partition index.
     pub index: i32,
 }
 

@@ -26,9 +26,7 @@ pub struct Produce<'a> {
 /// One partition of a Produce request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducePartition<'a> {
-    /// The topic.
     pub topic: TopicRef<'a>,
-    /// The partition index.
     pub index: i32,
     /// The byte range of the partition's batches in the frame; `None` if the records are null.
     pub records: Option<Range<usize>>,

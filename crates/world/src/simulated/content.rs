@@ -12,7 +12,6 @@ use super::random::SeededRng;
 /// The unit that the disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
-/// The content of a file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FileContent {
     pub(super) bytes: Vec<u8>,

@@ -33,7 +33,6 @@ use super::trace::Trace;
 /// The maximum number of hosts in a simulation.
 const HOSTS_MAX: usize = 64;
 
-/// The options of a simulation.
 #[derive(Clone, Debug)]
 pub struct SimulationOptions {
     /// The seed of all randomness.
@@ -118,7 +117,6 @@ impl Simulation {
         outcome
     }
 
-    /// Returns the seed.
     pub fn seed(&self) -> u64 {
         self.inner.options.seed
     }
@@ -407,7 +405,6 @@ impl Simulation {
         self.inner.network.set_faults(faults);
     }
 
-    /// Sets the bucket faults.
     pub fn set_bucket_faults(&self, faults: BucketFaults) {
         self.record(format_args!("fault: {faults:?}"));
         self.inner.store.set_faults(faults);

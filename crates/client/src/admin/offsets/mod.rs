@@ -62,7 +62,6 @@ impl OffsetSpec {
 /// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset.
     pub offset: i64,
     /// The record's timestamp; -1 if the lookup did not read it.
     pub timestamp: i64,

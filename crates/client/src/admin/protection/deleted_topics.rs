@@ -27,7 +27,6 @@ pub struct DeletedTopics {
 /// What a deleted topic holds. The numbers count offsets, so they include transaction markers and gaps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UndeletePreview {
-    /// The records.
     pub records: i64,
     /// Those that are older than the retention time, and may be removed on its return.
     pub expired: i64,

@@ -57,7 +57,6 @@ impl PartitionDir {
         &self.partition
     }
 
-    /// Returns the topic ID.
     pub fn topic_id(&self) -> TopicId {
         self.topic_id
     }

@@ -37,7 +37,6 @@ struct Snapshots {
     pending: Vec<Snapshot>,
     /// The offset of the first snapshot that the running flush writes.
     in_flight: Option<Offset>,
-    /// The offset of the last snapshot.
     last_offset: Offset,
     /// The number of bytes appended since the last snapshot.
     bytes_since_last: u64,
