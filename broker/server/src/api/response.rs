@@ -1,6 +1,5 @@
 //! Encodes responses, and records each request's duration and errors in metrics and traces.
 
-
 use std::time::Duration;
 
 use broker_base::metrics::FailureClass;
@@ -31,11 +30,7 @@ impl RequestContext {
 
     /// Records and encodes a response. `wait_time` is how long the request waited intentionally, as
     /// in a long poll.
-    pub(super) fn encode_response<R: Response>(
-        &self,
-        response: &R,
-        wait_time: Duration,
-    ) -> Reply {
+    pub(super) fn encode_response<R: Response>(&self, response: &R, wait_time: Duration) -> Reply {
         let is_not_controller = |code: i16| code == error_number(ErrorCode::NotController);
         if CONTROLLER.contains(&self.key) && response.error_codes().any(is_not_controller) {
             // The request will be retried on the active controller, and is recorded when it gets
@@ -118,7 +113,7 @@ mod tests {
     use wire::offset_commit::response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
     use wire::{ErrorCode, OffsetCommitResponse, Response};
 
-    use super::{ FailureClass, classify_error};
+    use super::{FailureClass, classify_error};
 
     #[test]
     fn response_is_classified_by_its_most_severe_code() {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use wire::private::health::DegradedReason;
-use wire::private::{BalanceOperation, LeaseOperation, Scaling};
+use wire::private::{BalanceOperation, DrainMode, LeaseOperation, Scaling};
 use wire::validate_config::request::ConfigToValidate;
 use wire::{
     BalanceClusterRequest, BalanceClusterResponse, CordonBrokerRequest, DescribeBrokersRequest,
@@ -57,17 +57,6 @@ pub struct LeaseDescription {
     pub holder: String,
     /// The time until the lease expires, unless it is renewed.
     pub remaining: Duration,
-}
-
-/// The extent to which a broker is drained.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DrainMode {
-    /// No drain. Setting this cancels a drain.
-    None,
-    /// Move leaderships off the broker, until it restarts.
-    Leadership,
-    /// Move all replicas off the broker.
-    All,
 }
 
 /// The state and load of a broker.
@@ -289,11 +278,7 @@ impl Admin {
     /// # Errors
     /// If the broker does not exist, or no broker responds.
     pub async fn drain_broker(&self, id: i32, mode: DrainMode) -> Result<(), Error> {
-        let mode = match mode {
-            DrainMode::None => 0,
-            DrainMode::Leadership => 1,
-            DrainMode::All => 2,
-        };
+        let mode = mode.code();
         self.send_drain(&DrainBrokerRequest { broker_id: id, mode, ..Default::default() }).await
     }
 
@@ -304,7 +289,7 @@ impl Admin {
     pub async fn drain_for_removal(&self, id: i32) -> Result<(), Error> {
         let body = DrainBrokerRequest {
             broker_id: id,
-            mode: 2,
+            mode: DrainMode::All.code(),
             is_for_removal: true,
             ..Default::default()
         };
@@ -440,11 +425,7 @@ fn parse_broker_details(
         is_cordoned: broker.is_cordoned,
         is_voter: broker.is_voter,
         is_controller: broker.is_controller,
-        drain: match broker.drain {
-            0 => DrainMode::None,
-            1 => DrainMode::Leadership,
-            _ => DrainMode::All,
-        },
+        drain: DrainMode::from_code(broker.drain).unwrap_or(DrainMode::All),
         is_drained: broker.is_drained,
         drain_blockers: broker.drain_blockers.iter().map(ToString::to_string).collect(),
         leaders: broker.leaders,

@@ -39,8 +39,8 @@ pub use group_survey::{REQUESTS_AT_ONCE, SurveyedGroup};
 pub use group_types::GroupKind;
 pub use groups::{GroupDescription, GroupListing, GroupReset, MemberDescription, ResetOutcome};
 pub use maintenance::{
-    BalancePlan, BrokerDetails, ConfigProblem, DrainMode, ImpactKind, LeaseDescription,
-    PlannedChange, PlannedLoad, RestartCheckResult, RestartImpact,
+    BalancePlan, BrokerDetails, ConfigProblem, ImpactKind, LeaseDescription, PlannedChange,
+    PlannedLoad, RestartCheckResult, RestartImpact,
 };
 pub use offsets::{CommittedOffset, ListedOffset, OffsetSpec};
 pub use quorum::QuorumDescription;
@@ -51,8 +51,8 @@ pub use tiered_storage::{BucketReport, Restorability, VerifiedSegment};
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
 pub use voters::VoterStatus;
-pub use wire::private::Scaling;
 pub use wire::private::health::DegradedReason;
+pub use wire::private::{DrainMode, Scaling};
 pub use wire::queue::JobCounts;
 
 /// An admin client. Cheap to clone.

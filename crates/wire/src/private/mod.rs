@@ -6,7 +6,7 @@
 //! | Health reports and demotions in heartbeats | [`health`] |
 //! | What nodes have seen of each other's disks | [`stamps`] |
 //! | The operations of TendTier, and their results | [`tier`] |
-//! | The operations of other private APIs | [`LeaseOperation`], [`BalanceOperation`], [`MirrorOperation`](crate::mirror::MirrorOperation) |
+//! | The operations of other private APIs | [`DrainMode`], [`LeaseOperation`], [`BalanceOperation`], [`MirrorOperation`](crate::mirror::MirrorOperation) |
 //!
 //! Releases run side by side during an upgrade, so a number never changes its meaning.
 
@@ -35,6 +35,18 @@ named_enum! {
         Joining,
         /// It is being drained in order to be removed.
         Leaving,
+    }
+}
+
+numbered_enum! {
+    /// The extent to which a broker is drained.
+    DrainMode {
+        /// No drain. Setting this cancels a drain.
+        None = 0,
+        /// Move leaderships off the broker, until it restarts.
+        Leadership = 1,
+        /// Move all replicas off the broker.
+        All = 2,
     }
 }
 

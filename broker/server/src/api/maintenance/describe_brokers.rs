@@ -11,7 +11,7 @@ use engine::metadata::{
     Broker, BrokerLoad, Decision, Drain, DrainProgress, Resource, broker_loads,
 };
 use wire::describe_brokers::response::{DescribedBroker, SupportedFeature};
-use wire::private::Scaling;
+use wire::private::{DrainMode, Scaling};
 use wire::{DescribeBrokersRequest, DescribeBrokersResponse, ErrorCode, Message, Reader, Str, Tag};
 
 use super::super::context::{RequestContext, first_address};
@@ -99,9 +99,9 @@ fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
     let address = ctx.address_of(&broker).or_else(|| first_address(&broker));
     let (host, port) = address.unwrap_or((Str::EMPTY, -1));
     let mode = match drain.as_ref().map(|progress| progress.drain) {
-        None => 0,
-        Some(Drain::Leadership) => 1,
-        Some(Drain::All) => 2,
+        None => DrainMode::None,
+        Some(Drain::Leadership) => DrainMode::Leadership,
+        Some(Drain::All) => DrainMode::All,
     };
     let blockers = drain.iter().flat_map(|progress| &progress.blockers);
     let blockers = blockers.map(|(blocker, (count, first))| {
@@ -125,7 +125,7 @@ fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
         is_fenced: broker.fenced,
         is_stopping: broker.in_controlled_shutdown,
         is_cordoned: broker.cordoned,
-        drain: mode,
+        drain: mode.code(),
         scaling: scaling.map(|it| Str::from(it.name())).unwrap_or_default(),
         is_drained: drain.as_ref().is_some_and(|progress| progress.is_done),
         drain_blockers: blockers.collect(),

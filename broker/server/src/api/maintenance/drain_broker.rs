@@ -4,6 +4,7 @@
 use broker_base::errors::KafkaCode;
 use engine::BrokerId;
 use engine::metadata::Drain;
+use wire::private::DrainMode;
 use wire::{DrainBrokerRequest, DrainBrokerResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
@@ -19,15 +20,13 @@ pub(crate) async fn handle(
         error_message: Some(Str::from(reason)),
         ..Default::default()
     };
-    let drain = match request.mode {
-        0 => None,
-        1 => Some(Drain::Leadership),
-        2 => Some(Drain::All),
-        other => {
-            return error_response(
-                ErrorCode::InvalidRequest,
-                format!("unknown drain mode {other}"),
-            );
+    let drain = match DrainMode::from_code(request.mode) {
+        Ok(DrainMode::None) => None,
+        Ok(DrainMode::Leadership) => Some(Drain::Leadership),
+        Ok(DrainMode::All) => Some(Drain::All),
+        Err(_) => {
+            let reason = format!("unknown drain mode {}", request.mode);
+            return error_response(ErrorCode::InvalidRequest, reason);
         }
     };
     let is_for_removal = request.is_for_removal && drain == Some(Drain::All);
