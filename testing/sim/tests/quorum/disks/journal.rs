@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::tiers::bucket::{TOPIC, assert_records, produce};
 use crate::topics::{create_on, reassign, wait_for_isr};
