@@ -194,10 +194,13 @@ proptest! {
         let mut bytes = encode(&record);
         let position = position.index(bytes.len());
         bytes[position] = byte;
-        // A record of an older version would be written back in the latest one.
-        let is_version_changed = position == 1;
-        if let Ok(decoded) = Record::decode(&bytes) && !is_version_changed {
-            prop_assert_eq!(encode(&decoded), bytes);
+        if let Ok(decoded) = Record::decode(&bytes) {
+            let rewritten = encode(&decoded);
+            // A record of an older version is written back in the latest one.
+            let is_same_version = rewritten[1] == bytes[1];
+            if is_same_version {
+                prop_assert_eq!(rewritten, bytes);
+            }
         }
         let _ = Record::decode(&noise);
     }
