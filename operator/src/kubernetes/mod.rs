@@ -114,6 +114,8 @@ pub(crate) struct Kubernetes {
     /// The counters for `/metrics`.
     stats: Stats,
     image: String,
+    /// The image of new Connects that do not set one.
+    worker_image: &'static str,
     namespace: String,
     /// The watched namespaces; all if there are none.
     watched_namespaces: Vec<String>,

@@ -114,6 +114,7 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         reclaim_attempts: super::volumes::reclaim_policy::Attempts::default(),
         stats: Stats::default(),
         image: options.image.clone(),
+        worker_image: crds::connect::DEFAULT_IMAGE,
         namespace: options.namespace.clone(),
         watched_namespaces: options.namespaces.clone(),
         is_openshift: Cell::default(),

@@ -60,6 +60,8 @@ impl Fixture {
             reclaim_attempts: super::volumes::reclaim_policy::Attempts::default(),
             stats: Stats::default(),
             image: image.to_owned(),
+            // `released.txt` was recorded with this default.
+            worker_image: "apache/kafka:4.3.1",
             namespace: "klamm-system".to_owned(),
             watched_namespaces: Vec::new(),
             is_openshift: Cell::default(),

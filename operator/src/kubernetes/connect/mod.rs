@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crds::connect::{CONNECT_LABEL, DEFAULT_IMAGE};
+use crds::connect::CONNECT_LABEL;
 use crds::{Connect, Key, Kind, Resource};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -54,7 +54,7 @@ impl Kubernetes {
                 .insert(DECLARED_IMAGE_ANNOTATION.to_owned(), image);
         }
         let inputs = render::Inputs {
-            image: connect.spec.image.as_deref().or(running).unwrap_or(DEFAULT_IMAGE),
+            image: connect.spec.image.as_deref().or(running).unwrap_or(self.worker_image),
             revision,
 
             operator_namespace: &self.namespace,

@@ -269,7 +269,7 @@ mod tests {
         });
         let files = files.iter().map(|file| (*file).to_owned()).collect();
         let inputs = Inputs {
-            image: "apache/kafka:4.4.0",
+            image: "apache/kafka:4.3.1",
             revision: &WorkerRevision { id: "2ac45505fca8b4ae".to_owned(), files },
 
             operator_namespace: "klamm-system",
