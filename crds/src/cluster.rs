@@ -640,6 +640,10 @@ reasons! {
         ScaleDownRefused: "Scaling down would leave too few brokers for the existing data or \
                            replication factors, or too few voters.",
         ChangeRefused: "The spec names another bucket than the one that is in use. Nothing was changed.",
+        UpgradeRefused: "The image cannot change one broker at a time, because the brokers have not \
+                         finalized the feature levels of 0.4.0. Nothing was changed.",
+        FeatureLevelsUnknown: "A new image waits, with all other changes, until the brokers report \
+                               their feature levels.",
         CannotShrink: "A claim requests more than `storage.size`.",
         OtherStorageClass: "A volume has another class than the spec, which has not changed.",
         SingleReplica: "Topics have one replica, so each restart of their broker makes them unavailable.",

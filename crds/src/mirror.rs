@@ -205,7 +205,7 @@ reasons! {
         Degraded: "Something is not copied. The message has the first problem of each kind, and `klamm mirror status` all.",
         LateWrites: "The source has records beyond the promotion.",
         ClusterNotFound: "The Cluster does not exist.",
-        ClusterNotReady: "The Cluster's brokers are not responding, or have not finalized a version with mirrors.",
+        ClusterNotReady: "The Cluster's brokers are not responding.",
         NamespaceNotAllowed: "The Cluster does not accept resources from this namespace. Copying is paused.",
         GrantExceeded: "The namespace has no grant, or has limits, or the spec copies ACLs or schemas. Copying is paused.",
         InvalidSecret: "The source's Secret is missing or incomplete.",

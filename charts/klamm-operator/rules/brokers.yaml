@@ -5,15 +5,15 @@ groups:
   - name: klamm-brokers
     rules:
       # The share of its storage limit, or of the space on its volume, that a broker uses and cannot free by itself.
-      # Older brokers free nothing. It is labelled by the broker's id, because a restart changes the address.
+      # It is labelled by the broker's id, because a restart changes the address.
       - record: klamm:storage_used:ratio
         expr: |
           max by (namespace, klamm_io_cluster, broker) (
             (
               label_replace(
-                (klamm_log_bytes - klamm_log_reclaimable_bytes or klamm_log_bytes) / klamm_log_limit_bytes,
+                (klamm_log_bytes - klamm_log_reclaimable_bytes) / klamm_log_limit_bytes,
                 "by", "limit", "", "")
-              or (klamm_log_bytes - klamm_log_reclaimable_bytes or klamm_log_bytes)
+              or (klamm_log_bytes - klamm_log_reclaimable_bytes)
                 / (klamm_log_bytes + klamm_disk_available_bytes)
             )
             * on (namespace, pod, instance) group_left (broker)

@@ -27,10 +27,12 @@ tests:
       - {series: 'klamm_broker_info{klamm_io_cluster="full",instance="f",broker="1"}', values: '1x480'}
       - {series: 'klamm_log_limit_bytes{klamm_io_cluster="full",instance="f"}', values: '100x480'}
       - {series: 'klamm_log_bytes{klamm_io_cluster="full",instance="f"}', values: '95x480'}
+      - {series: 'klamm_log_reclaimable_bytes{klamm_io_cluster="full",instance="f"}', values: '0x480'}
       # Somebody else has filled the volume.
       - {series: 'klamm_broker_info{klamm_io_cluster="full volume",instance="v",broker="1"}', values: '1x480'}
       - {series: 'klamm_log_limit_bytes{klamm_io_cluster="full volume",instance="v"}', values: '100x480'}
       - {series: 'klamm_log_bytes{klamm_io_cluster="full volume",instance="v"}', values: '20x480'}
+      - {series: 'klamm_log_reclaimable_bytes{klamm_io_cluster="full volume",instance="v"}', values: '0x480'}
       - {series: 'klamm_disk_capacity_bytes{klamm_io_cluster="full volume",instance="v"}', values: '100x480'}
       - {series: 'klamm_disk_available_bytes{klamm_io_cluster="full volume",instance="v"}', values: '0x480'}
       - {series: 'klamm_broker_info{klamm_io_cluster="full of copies",instance="copies",broker="1"}', values: '1x480'}
@@ -39,6 +41,7 @@ tests:
       - {series: 'klamm_disk_available_bytes{klamm_io_cluster="full of copies",instance="copies"}', values: '25-0.05x480'}
       - {series: 'klamm_broker_info{klamm_io_cluster="fills up",instance="u",broker="1"}', values: '1x480'}
       - {series: 'klamm_log_bytes{klamm_io_cluster="fills up",instance="u"}', values: '60+0.05x480'}
+      - {series: 'klamm_log_reclaimable_bytes{klamm_io_cluster="fills up",instance="u"}', values: '0x480'}
       - {series: 'klamm_disk_available_bytes{klamm_io_cluster="fills up",instance="u"}', values: '40-0.05x480'}
       - {series: 'klamm_flush_running_seconds{klamm_io_cluster="disk hangs"}', values: '0x450 30+60x29'}
       - {series: 'klamm_disk_stall_seconds{klamm_io_cluster="disk frozen"}', values: '0x450 30+60x29'}
@@ -227,13 +230,16 @@ tests:
       - {series: 'klamm_broker_info{klamm_io_cluster="grown",instance="a",broker="1"}', values: '1x600'}
       - {series: 'klamm_log_limit_bytes{klamm_io_cluster="grown",instance="a"}', values: '100x600'}
       - {series: 'klamm_log_bytes{klamm_io_cluster="grown",instance="a"}', values: '0+0.28x300 84x299'}
+      - {series: 'klamm_log_reclaimable_bytes{klamm_io_cluster="grown",instance="a"}', values: '0x600'}
       - {series: 'klamm_broker_info{klamm_io_cluster="grown",instance="b",broker="2"}', values: '1x600'}
       - {series: 'klamm_log_limit_bytes{klamm_io_cluster="grown",instance="b"}', values: '100x600'}
       - {series: 'klamm_log_bytes{klamm_io_cluster="grown",instance="b"}', values: '84x600'}
+      - {series: 'klamm_log_reclaimable_bytes{klamm_io_cluster="grown",instance="b"}', values: '0x600'}
       # What is kept of the bucket takes two fifths of a volume, and makes room for logs.
       - {series: 'klamm_broker_info{klamm_io_cluster="cached",instance="d",broker="1"}', values: '1x600'}
       - {series: 'klamm_log_limit_bytes{klamm_io_cluster="cached",instance="d"}', values: '95x600'}
       - {series: 'klamm_log_bytes{klamm_io_cluster="cached",instance="d"}', values: '50x600'}
+      - {series: 'klamm_log_reclaimable_bytes{klamm_io_cluster="cached",instance="d"}', values: '0x600'}
       - {series: 'klamm_disk_capacity_bytes{klamm_io_cluster="cached",instance="d"}', values: '100x600'}
       - {series: 'klamm_disk_available_bytes{klamm_io_cluster="cached",instance="d"}', values: '10x600'}
       # One is being formed, one goes to sleep, and of one the only broker is kept stopped.

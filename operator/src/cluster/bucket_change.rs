@@ -52,11 +52,8 @@ fn recorded(cluster: &Cluster) -> Option<&BucketStatus> {
 }
 
 fn recorded_use(cluster: &Cluster, url: &str) -> Option<bool> {
-    match recorded(cluster) {
-        Some(recorded) => (recorded.url == url).then_some(recorded.in_use),
-        // Earlier versions wrote no `status.bucket`.
-        None => cluster.status.as_ref()?.restorable_until.is_some().then_some(true),
-    }
+    let recorded = recorded(cluster)?;
+    (recorded.url == url).then_some(recorded.in_use)
 }
 
 /// Returns the bucket in the brokers' configuration.

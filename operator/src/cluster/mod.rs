@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::ClusterReason;
 
-use crate::kafka::{AdminError, ClusterDescription, QuorumStatus};
+use crate::kafka::{AdminError, Baseline, ClusterDescription, QuorumStatus};
 use crate::platform::{Limits, RunningBrokers, RunningNode};
 
 mod apply;
 mod bucket_change;
 mod bucket_status;
 pub(crate) mod copied_volumes;
+mod image_change;
 mod node_loss;
 mod observe;
 mod plan;
@@ -39,8 +40,8 @@ pub struct Observed {
     pub running: Option<RunningBrokers>,
     /// The cluster ID and live brokers as the brokers report them, or the error from that request.
     pub description: Result<ClusterDescription, AdminError>,
-    /// The state reported by the metadata quorum. If nodes are not pods, only the pending feature
-    /// level is set.
+    /// The state reported by the metadata quorum. If nodes are not pods, only the feature
+    /// levels are set.
     pub kafka: Result<KafkaState, AdminError>,
     /// The bucket's health: an error if brokers cannot use it, otherwise a warning, which may be
     /// empty. `None` if there is no bucket or the brokers did not respond.
@@ -65,6 +66,8 @@ pub struct KafkaState {
     pub has_tiered_records: Option<bool>,
     /// The newest feature level that all brokers support, if it is not finalized yet.
     pub pending_feature_level: Option<i16>,
+    /// Whether the cluster has the feature levels from which a rolling upgrade starts.
+    pub baseline: Baseline,
 }
 
 /// The message of `ClusterNotFound`, for a resource of any kind that refers to the Cluster `key`.
@@ -160,6 +163,13 @@ pub struct Rejection {
     pub reason: ClusterReason,
     /// The condition message, with a hint.
     pub message: String,
+}
+
+impl Rejection {
+    /// Whether a new image waits for the brokers' feature levels, which change without a change of any resource.
+    pub(crate) fn holds_upgrade(&self) -> bool {
+        matches!(self.reason, ClusterReason::UpgradeRefused | ClusterReason::FeatureLevelsUnknown)
+    }
 }
 
 /// The result of [`apply()`].

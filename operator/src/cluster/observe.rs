@@ -59,14 +59,16 @@ async fn observe_kafka(
     admin: &Admin,
 ) -> Result<KafkaState, AdminError> {
     let Some(running) = running.filter(|it| !it.nodes.is_empty()) else {
+        let levels = admin.features().await?;
         return Ok(KafkaState {
-            pending_feature_level: features::pending_level(admin).await?,
+            pending_feature_level: features::pending_level(&levels),
+            baseline: features::baseline(&levels),
             ..KafkaState::default()
         });
     };
     // First, because only this request recognizes a lost quorum.
     let quorum = quorum::status(admin).await?;
-    let pending_feature_level = features::pending_level(admin).await?;
+    let levels = admin.features().await?;
     let is_scale_down_pending = scale::has_pending_drain(running, &quorum);
     let most_replicated_topic =
         if is_scale_down_pending { topics::most_replicated(admin).await? } else { None };
@@ -78,7 +80,8 @@ async fn observe_kafka(
         most_replicated_topic,
         is_balance_due,
         has_tiered_records: None,
-        pending_feature_level,
+        pending_feature_level: features::pending_level(&levels),
+        baseline: features::baseline(&levels),
     })
 }
 

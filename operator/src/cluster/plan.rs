@@ -6,8 +6,8 @@ use crds::Cluster;
 use crds::cluster::ClusterReason;
 
 use super::{
-    KafkaState, Observed, Plan, Rejection, Step, bucket_change, node_loss, render, roll, scale,
-    upgrade,
+    KafkaState, Observed, Plan, Rejection, Step, bucket_change, image_change, node_loss, render,
+    roll, scale, upgrade,
 };
 use crate::now::Now;
 use crate::platform::RunningNode;
@@ -38,6 +38,12 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
     }
     if let Some(rejection) = bucket_change::refusal(cluster, observed) {
         plan.rejections.push(rejection);
+        return plan;
+    }
+    if let Some(rejection) = image_change::refusal(cluster, observed) {
+        plan.rejections.push(rejection);
+        // The end of an earlier upgrade's soak time lifts the refusal.
+        plan.steps.extend(upgrade::level_to_finalize(cluster, observed, now).map(Step::Finalize));
         return plan;
     }
     let (declared, max_brokers) = (cluster.spec.node_count(), observed.limits.max_brokers);
@@ -103,8 +109,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
 }
 
 /// Returns steps for the brokers whose storage limit does not match their volume. Properties files
-/// are read only at startup, but volumes can be expanded. Brokers of an older version get the new
-/// limit at their next start.
+/// are read only at startup, but volumes can be expanded.
 fn storage_limit_steps(observed: &Observed) -> Vec<Step> {
     let (Some(running), Ok(kafka)) = (&observed.running, &observed.kafka) else {
         return Vec::new();

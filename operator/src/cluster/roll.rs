@@ -146,7 +146,7 @@ fn has_rejoined(node: &RunningNode, quorum: &QuorumStatus) -> bool {
         return node.is_fenced_and_stopped() && broker.is_none_or(|it| it.is_fenced);
     }
     let is_healthy = |it: &BrokerDetails| {
-        let is_caught_up = it.lagging.map_or(it.in_sync == it.replicas, |lagging| lagging == 0);
+        let is_caught_up = it.lagging == Some(0);
         !it.is_fenced && !it.is_stopping && it.degraded.is_none() && is_caught_up
     };
     node.is_ready() && !node.is_terminating() && broker.is_some_and(is_healthy)

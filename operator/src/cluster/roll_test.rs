@@ -71,7 +71,7 @@ impl Model {
             in_sync: if self.is_down(node.id) { 0 } else { 30 },
             preferred: 10,
             preferred_led: 10,
-            lagging: None,
+            lagging: Some(if self.is_down(node.id) { 30 } else { 0 }),
             storage_limit: None,
         };
         let brokers = self.nodes.iter().map(broker).collect();
@@ -257,8 +257,6 @@ fn partition_without_a_leader_does_not_block_rejoining() {
     };
     assert_eq!(steps(Some(0)), [Step::ReleaseLease(2)]);
     assert_eq!(steps(Some(1)), []);
-    // An older controller does not report lagging replicas.
-    assert_eq!(steps(None), []);
 }
 
 /// A fenced broker's process idles, and its pod stays unready until it is unfenced.

@@ -35,8 +35,8 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
     let is_cancelled =
         |node: &&RunningNode| !node.is_leaving && is_leaving(cluster, node, &observed.kafka);
     if let Some(RunningNode { id, .. }) = running.nodes.iter().find(is_cancelled) {
-        // Request the rebalance first; the drain holds it back. Below feature level 11, nothing
-        // would tell a restarted operator that it is due.
+        // Request the rebalance first, so that it survives a restart of the operator. It starts
+        // once the drain is cancelled.
         return Ok(NextSteps::new(
             vec![Step::Balance, Step::CancelDrain(*id)],
             format!("the removal of node {id} was cancelled"),
@@ -159,7 +159,7 @@ pub(super) fn has_joining_broker(running: &RunningBrokers, quorum: &QuorumStatus
     targets(running, quorum).any(|it| it.scaling == Some(Scaling::Joining))
 }
 
-/// Whether a broker has no replicas while others do. Below feature level 11, only that marks a new one.
+/// Whether a broker has no replicas while others do.
 pub(super) fn has_empty_broker(running: &RunningBrokers, quorum: &QuorumStatus) -> bool {
     targets(running, quorum).any(|it| it.replicas == 0)
         && quorum.brokers.iter().any(|it| it.replicas > 1)
@@ -183,18 +183,19 @@ pub(super) fn is_leaving(
     node: &RunningNode,
     kafka: &Result<KafkaState, AdminError>,
 ) -> bool {
-    // The status stands in for brokers that do not respond, or are below feature level 11.
-    let reported = cluster.status.as_ref().map(|it| it.brokers.as_slice()).unwrap_or_default();
-    let was_leaving =
-        reported.iter().any(|it| it.id == node.id && it.state == BrokerState::Leaving);
-    let is_being_removed = |it: &BrokerDetails| {
-        it.drain == DrainMode::All && (was_leaving || it.scaling == Some(Scaling::Leaving))
-    };
-    node.is_leaving
-        || match kafka {
-            Ok(kafka) => kafka.quorum.broker(node.id).is_some_and(is_being_removed),
-            Err(_) => was_leaving,
+    if node.is_leaving {
+        return true;
+    }
+    match kafka {
+        Ok(kafka) => kafka.quorum.broker(node.id).is_some_and(|broker| {
+            broker.drain == DrainMode::All && broker.scaling == Some(Scaling::Leaving)
+        }),
+        // The status stands in for brokers that do not respond.
+        Err(_) => {
+            let mut reported = cluster.status.iter().flat_map(|it| &it.brokers);
+            reported.any(|it| it.id == node.id && it.state == BrokerState::Leaving)
         }
+    }
 }
 
 /// Whether a broker is still registered although its pod was removed. A broker that still has

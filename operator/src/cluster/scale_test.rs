@@ -53,7 +53,7 @@ fn with_nodes(count: i32, declared: i32, replicas: i32) -> Observed {
         in_sync: 30,
         preferred: 0,
         preferred_led: 0,
-        lagging: None,
+        lagging: Some(0),
         storage_limit: None,
     };
     let quorum =
@@ -227,18 +227,6 @@ fn node_loss_blocks_neither_dynamic_config_nor_removal_of_its_broker() {
 }
 
 #[test]
-fn cancelled_scale_down_rebalances_and_cancels_the_drain() {
-    let mut observed = five_nodes(5, 7);
-    if let Ok(kafka) = &mut observed.kafka {
-        kafka.quorum.brokers[4].drain = DrainMode::All;
-    }
-    let next = next_steps(&cluster(&[4]), &observed).expect("there is no rejection");
-    assert_eq!(next.steps, [Step::Balance, Step::CancelDrain(4)]);
-    // A drain that a user started is left alone.
-    assert_eq!(next_steps(&cluster(&[]), &observed), Ok(NextSteps::default()));
-}
-
-#[test]
 fn replication_factor_is_checked_only_until_all_drains_have_started() {
     let is_pending = |remaining, drained: &[usize]| {
         let mut observed = five_nodes(remaining, 7);
@@ -254,8 +242,9 @@ fn replication_factor_is_checked_only_until_all_drains_have_started() {
 fn cancelled_scale_down_keeps_every_leaving_node() {
     let (mut cluster, mut observed) = (cluster(&[3, 4]), five_nodes(5, 7));
     let drain = |observed: &mut Observed, id: usize, drain| {
-        observed.kafka.as_mut().expect("the Kafka state is available").quorum.brokers[id].drain =
-            drain;
+        let kafka = observed.kafka.as_mut().expect("the Kafka state is available");
+        kafka.quorum.brokers[id].drain = drain;
+        kafka.quorum.brokers[id].scaling = (drain == DrainMode::All).then_some(Scaling::Leaving);
     };
     [3, 4].into_iter().for_each(|id| drain(&mut observed, id, DrainMode::All));
     for id in [3, 4] {

@@ -266,7 +266,9 @@ fn ready_reason(
         let detail = outcome.failure.as_ref().map(|it| format!("; {}", it.message));
         return (node_loss.reason, node_loss.message.clone() + &detail.unwrap_or_default());
     }
-    let refusal = plan.rejections.iter().find(|it| it.reason == ClusterReason::ChangeRefused);
+    let mut rejections = plan.rejections.iter();
+    let refusal =
+        rejections.find(|it| it.reason == ClusterReason::ChangeRefused || it.holds_upgrade());
     if let Some(failure) = outcome.failure.as_ref().or(refusal) {
         return (failure.reason, failure.message.clone());
     }
@@ -430,7 +432,10 @@ fn set_conditions(
         // The cluster stays available during these operations.
         R::Rolling | R::Draining | R::AddressPending => (true, true, false),
         R::Creating | R::BrokerDown | R::Deleting => (false, true, false),
-        R::ScaleDownRefused | R::ChangeRefused => (status.ready_replicas > 0, false, true),
+        R::ScaleDownRefused | R::ChangeRefused | R::UpgradeRefused => {
+            (status.ready_replicas > 0, false, true)
+        }
+        R::FeatureLevelsUnknown => (status.ready_replicas > 0, true, false),
         R::Hibernated => (false, status.ready_replicas > 0, false),
         R::NodeLost
         | R::NotEnoughBrokers

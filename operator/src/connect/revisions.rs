@@ -1,7 +1,7 @@
 //! Stores the workers' settings. Each revision has its own keys in the Secret for as long as a worker may start with it.
 //!
-//! The keys without a revision have the latest settings. Pods of release 0.2.0 read those, so they stay unchanged
-//! until the last such pod is replaced.
+//! The keys without a revision have the latest settings. A pod whose revision has no keys of its own mounts those, so
+//! they stay unchanged until it is replaced.
 
 use crds::Connect;
 use crds::connect::RestAuthentication;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::references::Salt;
 use super::settings::{self, ExactlyOnce};
-use super::{LOGGING_FILE, PROPERTIES_FILE, login, settings_secret_name};
+use super::{login, settings_secret_name};
 use crate::platform::{ConnectPlatform, PlatformError, WorkerRevision, Workers};
 use crate::security::SecurityPlatform;
 use crate::security::secret::{Data, OwnedSecret};
@@ -31,9 +31,6 @@ pub(super) struct State {
     /// The revisions that have their own keys, starting with the last one that all workers ran.
     #[serde(default)]
     kept: Vec<String>,
-    /// Whether no pod reads the keys without a revision.
-    #[serde(default)]
-    is_migrated: bool,
 }
 
 impl State {
@@ -47,7 +44,6 @@ impl State {
         if is_settled {
             self.kept.retain(|revision| *revision == self.revision);
         }
-        self.is_migrated |= workers.count == 0 || (is_settled && !self.kept.is_empty());
         self.revision = self.digest(files);
         if !self.kept.contains(&self.revision) {
             self.kept.push(self.revision.clone());
@@ -64,14 +60,14 @@ impl State {
         }
         let mut data = stored.clone();
         data.retain(|key, _| self.kept.iter().any(|revision| key.starts_with(revision)));
+        let are_plain_keys_mounted = workers.revisions.iter().any(|it| !self.kept.contains(it));
         for (name, text) in files {
             data.insert(WorkerRevision::key(&self.revision, name), text.clone());
-            let is_in_use =
-                !self.is_migrated && [PROPERTIES_FILE, LOGGING_FILE].contains(&name.as_str());
-            data.insert(
-                name.clone(),
-                stored.get(name).filter(|_| is_in_use).unwrap_or(text).clone(),
-            );
+            let plain = match stored.get(name) {
+                Some(mounted) if are_plain_keys_mounted => mounted,
+                Some(_) | None => text,
+            };
+            data.insert(name.clone(), plain.clone());
         }
         data
     }
@@ -106,7 +102,6 @@ pub(crate) async fn publish(
             exactly_once_origin: None,
             revision: String::new(),
             kept: Vec::new(),
-            is_migrated: true,
         },
     };
     if state.exactly_once != ExactlyOnce::Preparing {
@@ -150,6 +145,7 @@ pub(crate) async fn publish(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connect::PROPERTIES_FILE;
 
     fn files(text: &str) -> Data {
         Data::from([(PROPERTIES_FILE.to_owned(), text.to_owned())])
@@ -169,8 +165,8 @@ mod tests {
             ..rolling.clone()
         };
 
-        let mut data = state.advance(&files("released"), &files("good"), &settled(&state));
-        data = state.advance(&data, &files("good"), &rolling);
+        let first = Workers { revisions: ["released".to_owned()].into(), ..rolling.clone() };
+        let mut data = state.advance(&files("released"), &files("good"), &first);
         assert_eq!(data[PROPERTIES_FILE], "released");
         data = state.advance(&data, &files("good"), &settled(&state));
         assert!(!has(&data, "released"));

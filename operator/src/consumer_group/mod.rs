@@ -54,7 +54,7 @@ pub struct Observed {
     pub positions: BTreeMap<TopicPartition, Position>,
     /// The inputs for planning an unfinished reset; `None` if there is none.
     pub reset: Option<ObservedReset>,
-    /// The tokens that the group has seen; `None` without a reset, or if the brokers record none.
+    /// The tokens that the group has seen; `None` without a reset.
     pub tokens: Option<config::ResetTokens>,
     /// Whether a member has committed its old offsets again since the reset.
     pub is_overwritten: bool,

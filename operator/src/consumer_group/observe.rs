@@ -159,7 +159,7 @@ pub(crate) async fn positions(
 }
 
 /// Returns the timestamp of the group's oldest unread record, in milliseconds since the Unix epoch,
-/// if available. Brokers of the previous version do not support the request.
+/// if available.
 pub async fn oldest_unread_timestamp(
     positions: &BTreeMap<TopicPartition, Position>,
     admin: &Admin,

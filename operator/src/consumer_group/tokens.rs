@@ -14,10 +14,10 @@ pub(super) async fn observe(
     group: &ConsumerGroup,
     admin: &Admin,
 ) -> Result<Option<ResetTokens>, AdminError> {
-    let Some(reset) = &group.spec.reset else { return Ok(None) };
-    let tokens = ResetTokens::of_group(&admin.group_overrides(&group.group_id()).await?);
-    let is_supported = tokens.get(&reset.token).is_some() || admin.records_intent().await?;
-    Ok(is_supported.then_some(tokens))
+    if group.spec.reset.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(ResetTokens::of_group(&admin.group_overrides(&group.group_id()).await?)))
 }
 
 /// Returns what the brokers know of a token.

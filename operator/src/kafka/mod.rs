@@ -13,6 +13,7 @@ pub(crate) mod voters;
 
 pub(crate) use error::unless_done;
 pub use error::{AdminError, RejectionKind};
+pub use features::Baseline;
 pub use quorum::{ClusterDescription, LEASE_HOLDER, QuorumStatus};
 pub use topics::{TopicDescription, TopicSize};
 

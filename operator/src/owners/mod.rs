@@ -32,7 +32,7 @@ const ORPHAN_CHECKS_MAX: usize = 50;
 pub(crate) enum Standing<'a> {
     /// They could not be asked.
     Unknown,
-    /// They have no objection, or are too old to record owners.
+    /// They have no objection.
     Accepted,
     /// The object is someone else's.
     Refused(&'a str),
@@ -46,14 +46,11 @@ pub(crate) struct Owners {
     identity: (String, Option<i64>),
     reload_at: Duration,
     reloads: usize,
-    /// `None` if the brokers record no owners.
-    recorded: Option<BTreeMap<Object, Ownership>>,
+    recorded: BTreeMap<Object, Ownership>,
     /// The resources, and the objects of pipelines, at the last update.
     resources: ResourceMap,
     pipeline_objects: Vec<Object>,
     refusals: BTreeMap<Object, (Owner, String)>,
-    /// Whether the brokers keep the owners' memory.
-    has_memory: bool,
     /// The objects whose owners lacked their status at the last update.
     restoring: BTreeSet<Object>,
 }
@@ -81,21 +78,16 @@ impl Owners {
         let snapshot = resources.snapshot(Some(target.key));
         let replaced = previous.as_ref().map(|it| replaced_objects(&it.resources, &snapshot));
         let replaced = replaced.unwrap_or_default();
-        let mut owners = match previous
-            .filter(|it| it.identity == identity && now < it.reload_at && it.recorded.is_some())
-        {
+        let mut owners = match previous.filter(|it| it.identity == identity && now < it.reload_at) {
             Some(owners) => owners,
             None => {
-                let recorded = target.admin.latest_owners().await?;
-                if let Some(recorded) = &recorded {
-                    forget_deleted_objects(target.admin, recorded, reloads).await?;
-                }
-                changed.extend(recorded.iter().flat_map(BTreeMap::keys).cloned());
+                let recorded = target.admin.latest_owners().await?.unwrap_or_default();
+                forget_deleted_objects(target.admin, &recorded, reloads).await?;
+                changed.extend(recorded.keys().cloned());
                 Self {
                     identity,
                     reload_at: now + RELOAD_INTERVAL,
                     reloads: reloads + 1,
-                    has_memory: target.admin.records_intent().await?,
                     restoring: BTreeSet::new(),
                     recorded,
                     resources: ResourceMap::new(),
@@ -104,8 +96,8 @@ impl Owners {
                 }
             }
         };
-        let Some(recorded) = &mut owners.recorded else { return Ok(owners) };
-        let declarations = Declarations::new(target.key, cluster, resources, owners.has_memory);
+        let recorded = &mut owners.recorded;
+        let declarations = Declarations::new(target.key, cluster, resources);
         changed.append(&mut owners.restoring);
         changed.extend(changed_objects(&owners.resources, &snapshot));
         changed.extend(std::mem::take(&mut owners.refusals).into_keys());

@@ -48,17 +48,10 @@ pub(super) struct Declarations<'a> {
     resources: &'a Resources,
     /// The Connects and Connectors that keep their state in each object.
     pub(super) pipelines: BTreeMap<Object, Vec<&'a Resource>>,
-    /// Whether the brokers keep the owners' memory.
-    has_memory: bool,
 }
 
 impl<'a> Declarations<'a> {
-    pub(super) fn new(
-        key: &'a Key,
-        cluster: &'a Cluster,
-        resources: &'a Resources,
-        has_memory: bool,
-    ) -> Self {
+    pub(super) fn new(key: &'a Key, cluster: &'a Cluster, resources: &'a Resources) -> Self {
         let mut pipelines = BTreeMap::<_, Vec<_>>::new();
         for resource in resources.connects(key) {
             let Resource::Connect(connect) = resource else { continue };
@@ -84,7 +77,7 @@ impl<'a> Declarations<'a> {
                 }
             }
         }
-        Self { key, cluster, resources, pipelines, has_memory }
+        Self { key, cluster, resources, pipelines }
     }
 
     /// Returns the resources that declare an object, and are permitted to.
@@ -215,7 +208,7 @@ impl<'a> Declarations<'a> {
             .iter()
             .filter(|it| !is_pipeline && it.meta().deletion_timestamp.is_none() && is_accepted(it));
         let used_by = users.min_by_key(|it| claim::rank(it)).map(|it| owner(&it.key()));
-        let memory = memory::of(holder).filter(|_| self.has_memory).map(Into::into);
+        let memory = memory::of(holder).map(Into::into);
         Ownership { owner: owner(&key), protection, used_by, is_orphaned: false, memory }
     }
 }

@@ -56,8 +56,8 @@ pub trait Platform {
     ///
     /// Resources that are being deleted have a `deletionTimestamp`. A resource that is not listed
     /// is left alone, so removing it from a file deletes nothing. `metadata.generation` must
-    /// increase with each spec change. The status should survive a restart: brokers below feature
-    /// level 11 keep no copy of it.
+    /// increase with each spec change. The status should survive a restart, because the brokers
+    /// keep only a part of it.
     fn resources(&self) -> Rc<Resources>;
 
     /// Returns the current state of the brokers of `cluster`; `None` if none were ever created.

@@ -17,6 +17,8 @@ pub struct RunningNode {
     pub is_leaving: bool,
     /// Whether the pod runs an earlier spec and needs a restart.
     pub is_outdated: bool,
+    /// Whether the pod's image is not the declared one, even if its StatefulSet has not changed yet.
+    pub has_other_image: bool,
     /// Where the pod is in its life.
     pub pod_state: PodState,
     /// The state of the broker's process in the pod.

@@ -72,7 +72,11 @@ pub(super) async fn reconcile(
         is_unchanged && outcome.applied.is_empty() && platform.admin(&key).is_err();
     let requeue = if security_outcome.has_written {
         Requeue::Soon
-    } else if outcome.failure.is_some() || security_outcome.error.is_some() || is_unreachable {
+    } else if outcome.failure.is_some()
+        || security_outcome.error.is_some()
+        || is_unreachable
+        || plan.rejections.iter().any(cluster::Rejection::holds_upgrade)
+    {
         Requeue::Retry
     } else if (ready && plan.progress.is_none()) || cluster.spec.paused {
         Requeue::Settled

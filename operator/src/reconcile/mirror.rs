@@ -18,9 +18,6 @@ use crate::owners::Standing;
 use crate::platform::{Platform, PlatformError, Resources};
 use crate::security::SecurityPlatform;
 
-/// The first level of `klamm.metadata.version` with mirrors.
-const LEVEL_MIRRORS: i16 = 6;
-
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     mirror: &Mirror,
@@ -87,28 +84,26 @@ fn step_failed(cause: impl std::fmt::Display) -> Problem {
     (MirrorReason::StepFailed, cause.to_string())
 }
 
-/// Connects to the brokers. There is no client if they cannot have mirrors yet.
-async fn connect<'a>(
+fn connect<'a>(
     platform: &'a dyn Platform,
     cluster: &Cluster,
-) -> Result<(&'a dyn SecurityPlatform, Option<Admin>), Problem> {
+) -> Result<(&'a dyn SecurityPlatform, Admin), Problem> {
     let security = platform.security().ok_or_else(|| not_ready("the brokers cannot be reached"))?;
     let admin = security
         .admin_client(&crds::resource::key(Kind::Cluster, &cluster.metadata))
         .map_err(not_ready)?;
-    let features = admin.features().await.map_err(not_ready)?;
-    let has_mirrors =
-        features.get("klamm.metadata.version").is_some_and(|it| it.finalized >= LEVEL_MIRRORS);
-    Ok((security, has_mirrors.then_some(admin)))
+    Ok((security, admin))
 }
 
 /// Sends a change in the resource's name.
 async fn alter(admin: &Admin, mirror: &Mirror, change: MirrorChange<'_>) -> Result<(), Problem> {
     let owner = crds::resource::key(Kind::Mirror, &mirror.metadata).to_string();
     admin.alter_mirror(MirrorChange { owner: Some(&owner), ..change }).await.map_err(|error| {
-        match error.is_retriable() {
-            true => not_ready(error),
-            false => (MirrorReason::Refused, error.to_string()),
+        // An error without a code, such as a failed handshake, is not the brokers' decision.
+        if error.code().is_some() && !error.is_retriable() {
+            (MirrorReason::Refused, error.to_string())
+        } else {
+            not_ready(error)
         }
     })
 }
@@ -138,7 +133,6 @@ async fn define(admin: &Admin, mirror: &Mirror, change: MirrorChange<'_>) -> Res
         let part = MirrorSpec { topics, groups, ..MirrorSpec::default() };
         return alter(admin, mirror, MirrorChange { spec: Some(&part), ..withdrawal }).await;
     }
-    // Older brokers do not know the operation.
     let described = admin.describe_mirrors(Some(change.name), false).await.map_err(not_ready)?;
     if described.iter().any(|described| described.has_part) {
         alter(admin, mirror, withdrawal).await?;
@@ -163,11 +157,8 @@ async fn apply(
         (MirrorReason::ClusterNotFound, crate::cluster::not_found(&key))
     })?;
     let (name, state) = (plan::name(mirror), plan::state(mirror));
-    let (security, admin) = connect(platform, cluster).await?;
-    let admin = admin.ok_or_else(|| {
-        not_ready("the brokers are too old for mirrors; hint: upgrade and finalize them")
-    })?;
-    let mut spec = match plan::definition(mirror, cluster) {
+    let (security, admin) = connect(platform, cluster)?;
+    let spec = match plan::definition(mirror, cluster) {
         Ok(spec) => spec,
         Err(problem) if problem.0 == MirrorReason::Refused => return Err(problem),
         Err(denial) => {
@@ -180,7 +171,6 @@ async fn apply(
             return Err(denial);
         }
     };
-    admin.omit_unknown_hazards(&mut spec).await.map_err(not_ready)?;
     // A pause or a failover must not depend on the source's Secret.
     let published =
         credentials::publish(security, mirror, cluster).await.map_err(|error| match error {
@@ -219,13 +209,10 @@ async fn delete(
     cluster: Option<&Cluster>,
 ) -> Result<(), Problem> {
     if let Some(cluster) = cluster {
-        let (security, admin) = connect(platform, cluster).await?;
-        if let Some(admin) = admin {
-            let name = plan::name(mirror);
-            unless_refused(
-                alter(&admin, mirror, MirrorChange::new(&name, MirrorOperation::Delete)).await,
-            )?;
-        }
+        let (security, admin) = connect(platform, cluster)?;
+        let name = plan::name(mirror);
+        let deletion = MirrorChange::new(&name, MirrorOperation::Delete);
+        unless_refused(alter(&admin, mirror, deletion).await)?;
         credentials::publish(security, mirror, cluster).await.map_err(step_failed)?;
     }
     platform

@@ -197,9 +197,6 @@ impl PlanExecutor<'_> {
         let credential =
             self.credentials.ensure(&mut self.user_state.undelivered, self.status).await;
         let admin = self.admin?;
-        if !principal::is_supported(&admin).await? {
-            return Err(Problem::new(UserReason::UpgradeRequired, principal::UPGRADE_REQUIRED));
-        }
         let granted = brokers::set_access(&admin, cluster, user, &access).await;
         if let Some(Credential::Password(password)) = credential? {
             brokers::set_password(&admin, user, password, &mut self.user_state.password, self.now)
@@ -212,10 +209,7 @@ impl PlanExecutor<'_> {
     async fn revoke(self) -> Result<(), Problem> {
         let user = self.credentials.user;
         self.credentials.revoke_certificates().await?;
-        let admin = self.admin?;
-        if principal::is_supported(&admin).await? {
-            principal::remove(&admin, &user.into()).await?;
-        }
+        principal::remove(&self.admin?, &user.into()).await?;
         *self.user_state = UserState::default();
         (self.status.principal, self.status.not_after) = (None, None);
         self.status.revoked = true;

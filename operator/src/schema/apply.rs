@@ -54,10 +54,8 @@ pub(crate) async fn register(
         (Some(schema.subject()), registered["id"].as_i64(), registered["version"].as_i64());
     let declared = json!({"version": status.version});
     match admin.registry("PUT", &format!("/subjects/{subject}/declared"), &declared).await {
-        // Older brokers lack the route, and a read-only copy takes no records to validate.
-        Err(error) if !matches!(error.kind(), Some(Kind::NoSuchRoute | Kind::NotPermitted)) => {
-            Err(to_problem(&error))
-        }
+        // A read-only copy refuses this, but it takes no records to validate.
+        Err(error) if error.kind() != Some(Kind::NotPermitted) => Err(to_problem(&error)),
         _ => Ok(()),
     }
 }

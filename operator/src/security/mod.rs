@@ -125,8 +125,6 @@ pub struct Deployment {
     pub has_internal_tls: bool,
     /// Whether all brokers will start with the next configuration, so that no migration is needed.
     pub starts_together: bool,
-    /// Whether a broker is waiting to be restarted with another image.
-    pub changes_image: bool,
     /// A name in the internal certificate, which the operator verifies.
     pub server_name: String,
     /// The names by which brokers reach each other.

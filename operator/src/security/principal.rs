@@ -7,17 +7,11 @@ use crds::User;
 use crds::user::CredentialType;
 use serde::{Deserialize, Serialize};
 
-/// The level of `klamm.metadata.version` that has credentials, ACLs and quotas.
-const FEATURE_LEVEL: i16 = 4;
-
 pub(crate) const HASHES: [Hash; 2] = [Hash::Sha512, Hash::Sha256];
 
 /// The quotas that a User manages.
 pub(crate) const QUOTA_KEYS: [&str; 3] =
     ["producer_byte_rate", "consumer_byte_rate", "request_percentage"];
-
-pub(crate) const UPGRADE_REQUIRED: &str = "Users and ACLs need feature level 4; hint: upgrade the \
-    brokers, then wait for spec.upgrade.finalizeAfter or run `klamm cluster finalize`";
 
 /// A User's username and principal on the brokers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,11 +28,6 @@ impl From<&User> for Identity {
         let type_ = user.spec.authentication.type_;
         Self { username: user.username(), principal_name: user.principal_name(), type_ }
     }
-}
-
-pub(crate) async fn is_supported(admin: &Admin) -> Result<bool, client::Error> {
-    let features = admin.features().await?;
-    Ok(features.get("klamm.metadata.version").is_some_and(|it| it.finalized >= FEATURE_LEVEL))
 }
 
 /// Removes the password, ACLs and quotas without reading them first: a broker's view may lag.

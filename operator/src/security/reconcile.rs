@@ -98,12 +98,6 @@ impl<'a> Pass<'a> {
         if self.cluster.spec.paused {
             return Ok(());
         }
-        if !stored.as_ref().is_some_and(BrokerTls::has_internal_tls)
-            && let Err(error) = self.check_version(stored.is_some(), wants_tls).await
-        {
-            self.activate(stored.as_ref(), Some(&error));
-            return Err(error);
-        }
         self.outcome.error.clone_from(&blocker);
 
         let spec = self.cluster.spec.security.clone().unwrap_or_default();
@@ -207,25 +201,6 @@ impl<'a> Pass<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Fails if a broker runs a version without security support, which would not start with these
-    /// settings.
-    async fn check_version(
-        &mut self,
-        has_secret: bool,
-        wants_tls: Option<bool>,
-    ) -> Result<(), PlatformError> {
-        if self.deployment.changes_image || (has_secret && wants_tls != Some(true)) {
-            return Ok(());
-        }
-        let is_old = |report: &Result<_, _>| matches!(report, Err(ReportError::Unsupported));
-        match self.reports().await?.iter().find(|(_, report)| is_old(report)) {
-            Some((pod, _)) => Err(PlatformError::Invalid(format!(
-                "{pod} runs a version without TLS or authentication; hint: `kubectl klamm upgrade`"
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// Restores the phases if the brokers' Secret is missing, so that deleting it does not disable
@@ -446,21 +421,9 @@ impl<'a> Pass<'a> {
             (Authorizer::Enforced, first_pending_broker(self.reports().await?, pending_reason))
         } else {
             // Running clients would be denied if their ACLs did not exist yet.
-            let is_supported = match self.platform.admin_client(&self.key) {
-                Ok(admin) => {
-                    super::principal::is_supported(&admin).await.map_err(|it| it.to_string())
-                }
-                Err(error) => Err(error.to_string()),
-            };
-            if is_supported == Ok(false) {
-                self.outcome
-                    .deferred
-                    .push(format!("{TITLE}: {}", super::principal::UPGRADE_REQUIRED));
-                return Ok(tls.authorizer);
-            }
             let pending = self.users.iter().find(|user| has_pending_acls(user));
             let pending = pending.map(|it| format!("waiting for the ACLs of {}", it.principal()));
-            (Authorizer::Configured, is_supported.err().or(pending))
+            (Authorizer::Configured, pending)
         };
         let step = if waiting.is_some() { tls.authorizer } else { next };
         self.record_progress(TITLE, waiting);
@@ -502,7 +465,7 @@ fn ready_reason(user: &User) -> Option<&str> {
 
 /// Whether a User's ACLs are about to be created. Other namespaces get no access before authorization is enforced.
 fn has_pending_acls(user: &User) -> bool {
-    let pending = [UserReason::Syncing, UserReason::ClusterNotReady, UserReason::UpgradeRequired];
+    let pending = [UserReason::Syncing, UserReason::ClusterNotReady];
     let is_observed =
         user.status.as_ref().is_some_and(|it| it.observed_generation == user.metadata.generation);
     user.foreign_namespace().is_none()

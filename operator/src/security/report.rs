@@ -32,9 +32,6 @@ struct LoadedCertificate {
 /// The reason why a broker's report is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReportError {
-    /// The broker predates security.
-    #[error("its version does not support TLS")]
-    Unsupported,
     /// The broker's process is not running.
     #[error("it is not running")]
     NotRunning,

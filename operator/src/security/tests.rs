@@ -213,15 +213,6 @@ fn an_existing_cluster_changes_only_when_its_spec_changes() {
 }
 
 #[test]
-fn brokers_that_predate_security_are_not_reconfigured() {
-    let model = Model::default();
-    model.report_error.replace(Some(ReportError::Unsupported));
-    let error = model.pass(&mutual_tls()).error.expect("an error");
-    assert!(error.to_string().contains("kubectl klamm upgrade"), "{error}");
-    assert!(model.active.borrow().blocked.is_some());
-}
-
-#[test]
 fn losing_the_brokers_secret_and_the_status_does_not_allow_plaintext() {
     let model = Model::default();
     model.settle(&mutual_tls());

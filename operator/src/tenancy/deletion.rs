@@ -37,7 +37,7 @@ pub(crate) fn is_about_to_delete(resource: &Resource) -> bool {
 }
 
 /// Returns the reason to keep the data of a resource that is being deleted, despite its deletion
-/// policy. These reasons need no brokers, so they also hold while those are down or record no owners.
+/// policy. These reasons need no brokers, so they also hold while those are down.
 pub(crate) fn retention(resource: &Resource, resources: &Resources) -> Option<Retention> {
     let is_deleted = |it: &Resource| it.meta().deletion_timestamp.is_some();
     if !is_about_to_delete(resource) {

@@ -27,9 +27,9 @@ const HEALTH_THRESHOLDS: &[Threshold] = &[
 /// The fraction of each broker's storage limit or disk space that is used, whichever is higher.
 const STORAGE_USAGE: &str = "max without (by) (
       label_replace(
-        (klamm_log_bytes{of} - klamm_log_reclaimable_bytes{of} or klamm_log_bytes{of}) / klamm_log_limit_bytes{of},
+        (klamm_log_bytes{of} - klamm_log_reclaimable_bytes{of}) / klamm_log_limit_bytes{of},
         \"by\", \"limit\", \"\", \"\")
-      or (klamm_log_bytes{of} - klamm_log_reclaimable_bytes{of} or klamm_log_bytes{of})
+      or (klamm_log_bytes{of} - klamm_log_reclaimable_bytes{of})
         / (klamm_log_bytes{of} + klamm_disk_available_bytes{of})
     )";
 

@@ -62,11 +62,9 @@ pub fn prepare(selected: &[&Scenario]) -> Result<()> {
     let is_any_of = |group: &[Scenario]| {
         selected.iter().any(|it| group.iter().any(|scenario| scenario.number == it.number))
     };
-    if [upgrades::ALL, story::ALL, production::ALL].into_iter().any(is_any_of) {
-        upgrades::build_release(upgrades::LATEST_RELEASE)?;
-    }
-    if is_any_of(&[security::MIGRATION]) {
-        upgrades::build_release(upgrades::FIRST_RELEASE)?;
+    let from_release = [upgrades::ALL, story::ALL, production::ALL, &[security::MIGRATION]];
+    if from_release.into_iter().any(is_any_of) {
+        upgrades::build_release()?;
     }
     if is_any_of(quick_start::ALL) {
         quick_start::prepare()?;

@@ -1,10 +1,8 @@
-//! Operations on single brokers with `kubectl klamm`, and upgrade finalization, under a continuous
-//! workload.
+//! Operations on single brokers with `kubectl klamm`, under a continuous workload.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 
 use super::super::context::wait_until;
 use super::super::workload::{self, Workload};
@@ -12,7 +10,7 @@ use super::super::{Scenario, TestContext};
 use super::resizing::{replica_counts, voters, wait_until_stable};
 use super::rolls::{PAUSE_MAX, ready_pods};
 use super::runbooks::KubectlSession;
-use super::{cluster, klamm_internal, topic, wait_until_healthy};
+use super::{topic, wait_until_healthy};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -30,14 +28,6 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: false,
         needs_testbed: true,
         run: remove_first_broker,
-    },
-    Scenario {
-        number: 66,
-        name: "a new feature level is finalized after the soak time, unless finalization is manual",
-        time_limit: Duration::from_secs(240),
-        is_smoke: false,
-        needs_testbed: true,
-        run: finalize_after_soak,
     },
     Scenario {
         number: 67,
@@ -110,42 +100,6 @@ fn wait_for_brokers(ctx: &TestContext<'_>, ids: &[i64]) -> Result<()> {
     let voter_ids = voters(ctx)?;
     ensure!(voter_ids == ids, "{voter_ids:?} vote");
     Ok(())
-}
-
-/// Returns the finalized feature level. The scenario lowers it to imitate the state after an
-/// upgrade.
-fn finalized_level(ctx: &TestContext<'_>) -> Result<i64> {
-    let output = klamm_internal(ctx, &["cluster", "features", "-o", "json"])?;
-    let features: Value = serde_json::from_str(&output).with_context(|| output.clone())?;
-    features[0]["finalized"].as_i64().with_context(|| output.clone())
-}
-
-fn finalize_after_soak(ctx: &mut TestContext<'_>) -> Result<()> {
-    let cluster_yaml = |after: &str| {
-        let upgrade = format!("spec: {{upgrade: {{finalizeAfter: {after}}}, ");
-        cluster("demo", 3).replace("spec: {", &upgrade)
-    };
-    workload::prepare_with(ctx, &cluster_yaml("Manual"))?;
-    let workload = Workload::start(ctx)?;
-    let newest = finalized_level(ctx)?;
-    wait_until("the feature level is downgraded", SHORT_TIMEOUT, || {
-        // Retry, because the downgrade is rejected while a rebalance needs the higher level.
-        Ok(klamm_internal(ctx, &["cluster", "finalize", "--level", "1", "--downgrade"]).ok())
-    })?;
-    wait_until("the Cluster reports the pending finalization", SHORT_TIMEOUT, || {
-        let pending = ctx.condition(KIND, "demo", "FinalizePending")?;
-        Ok((pending == "True Soaking").then_some(()))
-    })?;
-    std::thread::sleep(Duration::from_secs(20));
-    ensure!(finalized_level(ctx)? == 1, "the level was finalized despite the Manual policy");
-    ctx.apply(&cluster_yaml("40s"))?;
-    wait_until("the level is finalized", LONG_TIMEOUT, || {
-        Ok((finalized_level(ctx)? == newest).then_some(()))
-    })?;
-    wait_until("no finalization is pending", SHORT_TIMEOUT, || {
-        Ok(ctx.condition(KIND, "demo", "FinalizePending")?.is_empty().then_some(()))
-    })?;
-    workload.finish_within(ctx, PAUSE_MAX)
 }
 
 fn fence_broker(ctx: &mut TestContext<'_>) -> Result<()> {

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::super::context::wait_until;
 use super::super::workload::{self, Workload};
@@ -16,67 +16,98 @@ use super::runbooks::{KubectlSession, commands};
 use super::{cluster_with, klamm, klamm_internal, resource, topic};
 use crate::cache;
 
-pub(super) const ALL: &[Scenario] = &[Scenario {
-    number: 32,
-    name: "a released Cluster with Users, Schemas and a queue is upgraded, rolled back and upgraded again under load",
-    time_limit: Duration::from_secs(900),
-    is_smoke: false,
-    needs_testbed: true,
-    run: |ctx| from_release(ctx, LATEST_RELEASE, upgrade),
-}];
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        number: 32,
+        name: "a released Cluster with Users, Schemas and a queue is upgraded, rolled back and upgraded again under load",
+        time_limit: Duration::from_secs(900),
+        is_smoke: false,
+        needs_testbed: true,
+        run: |ctx| from_release(ctx, upgrade),
+    },
+    Scenario {
+        number: 66,
+        name: "an upgrade is refused until the previous one is finalized after its soak time",
+        time_limit: Duration::from_secs(500),
+        is_smoke: false,
+        needs_testbed: true,
+        run: finalize_first,
+    },
+    Scenario {
+        number: 117,
+        name: "a Cluster below the supported feature level is upgraded by stopping it, and keeps its records",
+        time_limit: Duration::from_secs(400),
+        is_smoke: false,
+        needs_testbed: true,
+        run: stop_first,
+    },
+];
 
-/// The first release, which predates security.
-pub(super) const FIRST_RELEASE: &str = "40eba7d";
-pub(super) const LATEST_RELEASE: &str = "bdb6aba6";
-/// Its level of `klamm.metadata.version`.
-const LATEST_RELEASE_LEVEL: &str = "9";
+/// The commit of release 0.4.0, and its level of `klamm.metadata.version`.
+pub(super) const RELEASE: &str = "4a47f2c3";
+const RELEASE_LEVEL: i64 = 12;
 const KIND: &str = "cluster.klamm.io";
 const USERS: [&str; 2] = ["with-password", "with-certificate"];
 const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time that a new operator gets to make any changes.
 const RECONCILE_TIME: Duration = Duration::from_secs(20);
 
-/// The folder with the image and the charts of a release, which is built once.
-pub(super) fn build_release(commit: &str) -> Result<PathBuf> {
+/// The folder with the image and the charts of the release, which is built once.
+pub(super) fn build_release() -> Result<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    cache::build_cached(&format!("release-{commit}"), &root.join("previous"), |dir| {
-        cache::run(Command::new("./build.sh").arg(root).arg(commit).current_dir(dir)).map(drop)
+    cache::build_cached(&format!("release-{RELEASE}"), &root.join("previous"), |dir| {
+        cache::run(Command::new("./build.sh").arg(root).arg(RELEASE).current_dir(dir)).map(drop)
     })
 }
 
-/// Runs with the operator of a release. This version's operator is installed afterwards.
+/// Puts the release's image on the nodes, and returns its name.
+pub(super) fn load_release(ctx: &TestContext<'_>) -> Result<String> {
+    let archive = build_release()?.join("klamm.tar");
+    ctx.env()
+        .run_testbed(&["load", archive.to_str().context("the archive's path is not UTF-8")?])?;
+    Ok(format!("klamm:{RELEASE}"))
+}
+
+/// Runs with the operator of the release. This version's operator is installed afterwards.
 pub(super) fn from_release(
     ctx: &mut TestContext<'_>,
-    commit: &str,
     run: fn(&mut TestContext<'_>) -> Result<()>,
 ) -> Result<()> {
-    let (env, release) = (ctx.env(), build_release(commit)?);
-    let image = release.join("klamm.tar");
-    env.run_testbed(&["load", image.to_str().context("the archive's path is not UTF-8")?])?;
+    load_release(ctx)?;
+    let (env, release) = (ctx.env(), build_release()?);
     // An earlier scenario may have given kubectl the fields of objects that the release's charts lack.
     env.install(None)?;
     let installed =
-        env.install_charts(&release.join("charts"), &["--set", &format!("image.tag={commit}")]);
+        env.install_charts(&release.join("charts"), &["--set", &format!("image.tag={RELEASE}")]);
     let result = installed.and_then(|()| run(ctx));
     result.and(env.install(None))
 }
 
-/// The commands of `docs/operations/upgrade.md`: for the operator, the brokers, the rollback, and the finalization.
-fn documented_steps() -> Result<[String; 4]> {
+/// The commands of `docs/operations/upgrade.md`.
+struct DocumentedSteps {
+    operator: String,
+    brokers: String,
+    rollback: String,
+    finalize: String,
+    stop_and_upgrade: String,
+}
+
+fn documented_steps() -> Result<DocumentedSteps> {
     // The release's image is tagged with its commit, by a value that Helm would keep.
-    let previous = format!("klamm:{LATEST_RELEASE}");
+    let previous = format!("klamm:{RELEASE}");
     let replacements =
-        [("klamm:0.3.0", previous.as_str()), ("--reset-then-reuse-values", "--reset-values")];
+        [("klamm:0.4.0", previous.as_str()), ("--reset-then-reuse-values", "--reset-values")];
     let steps = commands("upgrade.md", &replacements)?;
-    steps.try_into().map_err(|steps| anyhow!("the page has unexpected steps: {steps:#?}"))
+    let [operator, brokers, rollback, finalize, stop_and_upgrade] =
+        steps.try_into().map_err(|steps| anyhow!("the page has unexpected steps: {steps:#?}"))?;
+    Ok(DocumentedSteps { operator, brokers, rollback, finalize, stop_and_upgrade })
 }
 
 /// Installs this version's operator, and returns the broker image that it offers.
 pub(super) fn upgrade_operator(ctx: &TestContext<'_>) -> Result<String> {
-    let [operator, ..] = documented_steps()?;
     let session = KubectlSession::new(ctx)?;
     session.unpack_dist()?;
-    session.run(&session.with_dist_charts(operator))?;
+    session.run(&session.with_dist_charts(documented_steps()?.operator))?;
     wait_until("the brokers' upgrade is offered", SHORT_TIMEOUT, || {
         let object = ctx.get(KIND, "demo")?;
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
@@ -149,56 +180,108 @@ fn upgrade_only_the_operator(ctx: &TestContext<'_>) -> Result<String> {
     Ok(offered)
 }
 
-/// Upgrades, rolls back, upgrades again, finalizes, and undoes that too. It calls `check` after each step.
+/// Upgrades, rolls back, upgrades again and finalizes. It calls `check` after each step.
 fn upgrade_brokers(
     ctx: &TestContext<'_>,
     offered: &str,
     mut check: impl FnMut(&TestContext<'_>) -> Result<()>,
 ) -> Result<()> {
-    let previous = format!("klamm:{LATEST_RELEASE}");
-    let levels =
-        |ctx: &TestContext<'_>| klamm_internal(ctx, &["cluster", "features", "-o", "json"]);
-    let finalized = |output: &str| -> Result<Vec<Value>> {
-        let features: Value = serde_json::from_str(output).with_context(|| output.to_owned())?;
-        // A feature that only the newer build knows is listed at level 0.
-        let levels = features.as_array().into_iter().flatten().map(|it| it["finalized"].clone());
-        Ok(levels.filter(|level| *level != 0).collect())
-    };
-    let before = finalized(&levels(ctx)?)?;
-    let ([_, upgrade, rollback, finalize], session) =
-        (documented_steps()?, KubectlSession::new(ctx)?);
-    for (next, script) in [(offered, &upgrade), (&previous, &rollback), (offered, &upgrade)] {
+    let previous = format!("klamm:{RELEASE}");
+    let steps = documented_steps()?;
+    let session = KubectlSession::new(ctx)?;
+    for (next, script) in
+        [(offered, &steps.brokers), (&previous, &steps.rollback), (offered, &steps.brokers)]
+    {
         let pods = ctx.pod_uids("demo")?;
         session.run(script)?;
         wait_until_rolled(ctx, &pods).with_context(|| next.to_owned())?;
-        let images =
-            ctx.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].spec.containers[0].image}"])?;
+        let images = pod_images(ctx)?;
         ensure!(images.split(' ').all(|it| it == next), "not all pods run {next}: {images}");
-        ensure!(finalized(&levels(ctx)?)? == before, "the upgrade was finalized without a request");
+        ensure!(
+            metadata_level(ctx)? == RELEASE_LEVEL,
+            "the upgrade was finalized without a request"
+        );
         check(ctx).with_context(|| next.to_owned())?;
     }
-    session.run(&finalize)?;
-    check(ctx)?;
-    let features: Vec<Value> = serde_json::from_str(&levels(ctx)?)?;
+    session.run(&steps.finalize)?;
+    let features = features(ctx)?;
     let is_highest = |feature: &Value| feature["finalized"] == feature["newestOfAll"];
     ensure!(features.iter().all(is_highest), "the upgrade was not finalized: {features:?}");
-    sleep(RECONCILE_TIME);
-
-    ctx.patch(KIND, "demo", &serde_json::json!({ "upgrade": { "finalizeAfter": "Manual" } }))?;
-    klamm_internal(
-        ctx,
-        &[
-            "cluster",
-            "finalize",
-            "--feature",
-            "klamm.metadata.version",
-            "--level",
-            LATEST_RELEASE_LEVEL,
-            "--downgrade",
-        ],
-    )?;
-    let pods = ctx.pod_uids("demo")?;
-    session.run(&rollback)?;
-    wait_until_rolled(ctx, &pods).context("the rollback after the finalization")?;
     check(ctx)
+}
+
+fn pod_images(ctx: &TestContext<'_>) -> Result<String> {
+    ctx.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].spec.containers[0].image}"])
+}
+
+fn features(ctx: &TestContext<'_>) -> Result<Vec<Value>> {
+    let output = klamm_internal(ctx, &["cluster", "features", "-o", "json"])?;
+    serde_json::from_str(&output).context(output)
+}
+
+/// Returns the finalized level of `klamm.metadata.version`, which is listed first.
+fn metadata_level(ctx: &TestContext<'_>) -> Result<i64> {
+    let features = features(ctx)?;
+    let level = features.first().and_then(|it| it["finalized"].as_i64());
+    level.with_context(|| format!("{features:?}"))
+}
+
+/// Runs the release's brokers under this operator, and returns their image.
+fn start_release(ctx: &TestContext<'_>) -> Result<String> {
+    let image = load_release(ctx)?;
+    let fields = format!(
+        "image: '{image}', upgrade: {{finalizeAfter: Manual}}, security: {{internal: Plaintext}}"
+    );
+    workload::prepare_with(ctx, &cluster_with(3, &fields))?;
+    Ok(image)
+}
+
+/// Imitates an upgrade to the release that was not finalized. Only the release can lower a level.
+fn lower_level(ctx: &TestContext<'_>) -> Result<()> {
+    let command = format!(
+        "exec demo-0 -- klamm cluster finalize --level {} --downgrade -b 127.0.0.1:9090",
+        RELEASE_LEVEL - 1
+    );
+    ctx.kubectl(&command.split(' ').collect::<Vec<_>>())?;
+    ctx.wait_for_condition(KIND, "demo", "FinalizePending", "True Soaking")
+}
+
+fn finalize_first(ctx: &mut TestContext<'_>) -> Result<()> {
+    let released = start_release(ctx)?;
+    lower_level(ctx)?;
+    let workload = Workload::start(ctx)?;
+    let pods = ctx.pod_uids("demo")?;
+    KubectlSession::new(ctx)?.run(&documented_steps()?.brokers)?;
+    ctx.wait_for_condition(KIND, "demo", "Stalled", "True UpgradeRefused")?;
+    sleep(RECONCILE_TIME);
+    let template = ctx.get("statefulset", "demo")?["spec"]["template"]["spec"].take();
+    ensure!(template["containers"][0]["image"] == released, "the template changed: {template}");
+    ensure!(ctx.pod_uids("demo")? == pods, "a pod was replaced");
+    ensure!(
+        metadata_level(ctx)? < RELEASE_LEVEL,
+        "the level was finalized despite the Manual policy"
+    );
+
+    ctx.patch(KIND, "demo", &json!({ "upgrade": { "finalizeAfter": "40s" } }))?;
+    wait_until_rolled(ctx, &pods)?;
+    ensure!(metadata_level(ctx)? >= RELEASE_LEVEL, "the level was not finalized");
+    ensure!(!pod_images(ctx)?.contains(&released), "a pod still runs {released}");
+    workload.finish_within(ctx, PAUSE_MAX)
+}
+
+fn stop_first(ctx: &mut TestContext<'_>) -> Result<()> {
+    let released = start_release(ctx)?;
+    ctx.apply(&topic("orders", "partitions: 3, replicas: 3"))?;
+    ctx.wait_for_ready("topic.klamm.io", "orders", "True", SHORT_TIMEOUT)?;
+    let session = KubectlSession::new(ctx)?;
+    session.run("seq 100 | kubectl klamm produce orders")?;
+    lower_level(ctx)?;
+
+    session.run(&documented_steps()?.stop_and_upgrade)?;
+    ctx.wait_for_ready(KIND, "demo", "True Available", Duration::from_secs(120))?;
+    ensure!(!pod_images(ctx)?.contains(&released), "a pod still runs {released}");
+    ensure!(metadata_level(ctx)? >= RELEASE_LEVEL, "the level was not raised");
+    let count = session.run("kubectl klamm consume orders -e | wc -l")?;
+    ensure!(count.trim() == "100", "{count} of 100 records are left");
+    Ok(())
 }

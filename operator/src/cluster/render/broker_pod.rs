@@ -26,7 +26,7 @@ use crate::security::{self, settings::referenced_secrets};
 
 /// The mount path of the properties files.
 const CONFIG_DIR: &str = "/etc/klamm";
-/// The default of `klamm.mirror.credentials.dir`. Leaving it unset keeps older images working.
+/// The default of `klamm.mirror.credentials.dir`.
 const MIRROR_CREDENTIALS_DIR: &str = "/etc/klamm-mirrors";
 /// The number of startup probes, one second apart, that may fail while a broker opens its logs.
 const STARTUP_FAILURE_THRESHOLD: i32 = 3600;

@@ -176,7 +176,6 @@ fn pod_template(ctx: &RenderContext<'_>, console: &Console, listener: &Listener)
     let cluster = format!("{}/{}", ctx.namespace(), ctx.cluster_name());
     let container = Container {
         args: Some(arguments(ctx, console, listener, &files)),
-        // An older image would refuse the flag.
         env: Some(vec![pod::variable("CONSOLE_CLUSTER_NAME", &cluster)]),
         ports: Some(vec![pod::container_port("console", CONSOLE_PORT)]),
         resources: Some(pod::resources(&template, &RESOURCES)),

@@ -52,7 +52,7 @@ pub(super) fn host(ctx: &RenderContext<'_>, node: &Node) -> String {
 /// Returns the definition of `key` if it is a cluster-wide dynamic setting. Per-broker dynamic
 /// settings go into the files, because brokers reject them as cluster defaults.
 fn dynamic_setting(key: &str) -> Option<&'static Setting> {
-    // Older brokers refuse throttle rates as cluster defaults, and moving them out of the file would restart brokers.
+    // Existing pods have the throttle rates in their files, and moving them out would restart the brokers.
     if key.ends_with(".replication.throttled.rate") {
         return None;
     }

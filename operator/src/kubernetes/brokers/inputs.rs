@@ -142,7 +142,7 @@ pub(in crate::kubernetes) fn has_no_workload(cluster: &Key, cache: &Cache) -> bo
 
 /// Returns the image of the Cluster's existing brokers, unless it came from a `spec.image` that has
 /// since been removed.
-pub(in crate::kubernetes) fn image(cluster: &Cluster, cache: &Cache) -> Option<String> {
+pub(super) fn image(cluster: &Cluster, cache: &Cache) -> Option<String> {
     let is_withdrawn = |set: &Rc<StatefulSet>| {
         cluster.spec.image.is_none() && set.annotation(render::DECLARED_IMAGE_ANNOTATION).is_some()
     };

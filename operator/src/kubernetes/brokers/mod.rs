@@ -15,7 +15,7 @@ mod inputs;
 mod ordinals;
 mod running;
 
-pub(super) use inputs::{cluster_id, has_no_workload, image};
+pub(super) use inputs::{cluster_id, has_no_workload};
 pub(super) use ordinals::effective_cluster;
 
 impl Kubernetes {
@@ -95,22 +95,17 @@ impl Kubernetes {
             .iter()
             .filter(|it| !rejected::is_console(it))
             .find_map(|it| self.rejected.failure(it));
-        let mut running = match (
-            running::running_brokers(&effective, &cluster.spec, &cache, self.world.clock.wall_ms()),
-            &wait_reason,
-        ) {
-            (None, None) => return None,
-            (running, _) => running.unwrap_or_default(),
-        };
-        let image = cluster.spec.image.clone().or_else(|| image(cluster, &cache));
-        running.newer_image = image.filter(|it| *it != self.image).map(|_| self.image.clone());
-        running.console = diagnosis::console::state(
-            cluster,
-            &out_of_sync,
-            &self.rejected,
-            &cache,
-            self.world.clock.wall_ms(),
-        );
+        let image = cluster.spec.image.clone().or_else(|| inputs::image(cluster, &cache));
+        let image = image.as_ref().unwrap_or(&self.image);
+        let now_ms = self.world.clock.wall_ms();
+        let running = running::running_brokers(&effective, &cluster.spec, image, &cache, now_ms);
+        if running.is_none() && wait_reason.is_none() {
+            return None;
+        }
+        let mut running = running.unwrap_or_default();
+        running.newer_image = (*image != self.image).then(|| self.image.clone());
+        running.console =
+            diagnosis::console::state(cluster, &out_of_sync, &self.rejected, &cache, now_ms);
         running.pending_expansion = self.pending_expansion(&effective, &cache);
         running.storage_difference = volumes::classes::difference(cluster, &cache);
         running.bucket = inputs::files(cluster, &cache).and_then(|it| render::deployed_bucket(&it));

@@ -18,10 +18,11 @@ use crate::kubernetes::volumes::classes;
 use crate::platform::{PodState, ProcessState, RunningBrokers, RunningNode, VolumeState};
 
 /// Returns the state of the brokers of an [effective Cluster](super::effective_cluster), of which
-/// those in `declared` are to stay; `None` if it has no StatefulSet.
+/// those in `declared` are to stay and to run `image`; `None` if it has no StatefulSet.
 pub(super) fn running_brokers(
     cluster: &Cluster,
     declared: &ClusterSpec,
+    image: &str,
     cache: &Cache,
     now_ms: i64,
 ) -> Option<RunningBrokers> {
@@ -76,6 +77,7 @@ pub(super) fn running_brokers(
                 false => volume_state(pod, claim, has_ephemeral_data),
             },
             is_outdated,
+            has_other_image: has_other_image(pod, set, image),
             kube_node: pod.node_name().map(str::to_owned),
             stuck_for: broker::stuck_for(pod, now_ms),
             ..without_pod
@@ -143,6 +145,18 @@ fn volume_state(
 fn has_old_revision(pod: &Pod, set: Option<&StatefulSet>) -> bool {
     let desired = set.and_then(|it| it.update_revision());
     desired.zip(pod.revision()).is_some_and(|(desired, actual)| desired != actual)
+}
+
+fn has_other_image(pod: &Pod, set: Option<&StatefulSet>, image: &str) -> bool {
+    if pod.broker().and_then(|it| it.image.as_deref()) == Some(image) {
+        return false;
+    }
+    // A webhook may have rewritten the image's name in the pod or in the template.
+    let is_rendered_with_image = |set: &StatefulSet| {
+        set.annotation(render::DECLARED_IMAGE_ANNOTATION) == Some(image)
+            || set.broker().and_then(|it| it.image.as_deref()) == Some(image)
+    };
+    !set.is_some_and(is_rendered_with_image) || has_old_revision(pod, set)
 }
 
 /// Whether a pod is unschedulable because its claim is deleted or terminating. Kubernetes creates a

@@ -9,15 +9,6 @@ use crate::platform::{BrokerExit, BrokerFailure};
 const ERROR_PREFIX: &str = "error: ";
 /// The broker's data directory, which appears in errors about the volume.
 const DATA_DIR: &str = "/data/klamm";
-/// Brokers before 0.3.0 log no [`BrokerExit`]. These parts of their errors mean [`BrokerExit::Failed`].
-const FAILURES_OF_OLD_BROKERS: [&str; 6] = [
-    DATA_DIR,
-    "cannot open the logs",
-    "cannot persist",
-    "disk has failed",
-    "shard thread",
-    "unclean shutdown",
-];
 
 /// The failure, and its priority among those of other pods.
 pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailure) {
@@ -44,7 +35,7 @@ pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailur
         Some(hint) if cause.contains(DATA_DIR) => {
             (4, BrokerFailure::VolumeUnavailable(format!("{pod}: {cause}; hint: {hint}")))
         }
-        _ if exit_kind(log, &cause) == BrokerExit::Failed => {
+        _ if log.lines().any(|line| line == BrokerExit::Failed.log_line()) => {
             (3, BrokerFailure::Down(format!("{pod} is crash-looping: {error}")))
         }
         _ => (4, BrokerFailure::InvalidConfig(format!("{pod}: {error}"))),
@@ -56,19 +47,6 @@ pub(in crate::kubernetes) fn copied_disk(log: &str) -> Option<String> {
     let last = |prefix| log.lines().rev().find_map(|line| line.strip_prefix(prefix));
     let hint = last("hint: ").filter(|hint| copied_volumes::is_about_a_copy(hint))?;
     Some(format!("{}; hint: {hint}", last(ERROR_PREFIX)?))
-}
-
-fn exit_kind(log: &str, cause: &str) -> BrokerExit {
-    for kind in [BrokerExit::Failed, BrokerExit::InvalidConfig] {
-        if log.lines().any(|line| line == kind.log_line()) {
-            return kind;
-        }
-    }
-    if FAILURES_OF_OLD_BROKERS.iter().any(|part| cause.contains(part)) {
-        BrokerExit::Failed
-    } else {
-        BrokerExit::InvalidConfig
-    }
 }
 
 #[cfg(test)]
@@ -92,9 +70,7 @@ mod tests {
         assert!(denied.starts_with("VolumeUnavailable") && denied.contains("fsGroup"), "{denied}");
         for (log, expected) in [
             ("error: cannot use /data/klamm: Read-only file system", "VolumeUnavailable"),
-            ("error: /data/klamm belongs to node.id 1, this broker has 0", "Down"),
-            ("error: cannot open the logs: a segment is corrupt", "Down"),
-            ("exit reason: Failed\nerror: in other words", "Down"),
+            ("exit reason: Failed\nerror: cannot open the logs: a segment is corrupt", "Down"),
             ("exit reason: InvalidConfig\nerror: invalid value /data/klamm", "InvalidConfig"),
             ("thread 'main' panicked", "Down"),
             ("error: /etc/klamm/demo-0.properties: unknown setting a.b", "InvalidConfig"),

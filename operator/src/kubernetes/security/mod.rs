@@ -88,7 +88,6 @@ impl Kubernetes {
         match response.status().as_u16() {
             200 => serde_json::from_str(response.body())
                 .map_err(|error| ReportError::Failed(error.to_string())),
-            404 if pod.is_some_and(Pod::is_ready) => Err(ReportError::Unsupported),
             status => Err(ReportError::Failed(format!("status {status}"))),
         }
     }
@@ -146,8 +145,6 @@ impl SecurityPlatform for Kubernetes {
             templates.chain(pods.iter().map(|pod| pod.annotation(INTERNAL_TLS_ANNOTATION)));
         let has_run = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
         let has_no_workload = brokers::has_no_workload(&key, &cache);
-        let image = cluster.spec.image.clone().or_else(|| brokers::image(cluster, &cache));
-        let image = image.as_ref().unwrap_or(&self.image);
         let server_name = format!("{}-brokers.{}.svc", key.name, key.namespace);
         Deployment {
             default_tls: (has_no_workload && !has_run).then_some(true),
@@ -155,9 +152,6 @@ impl SecurityPlatform for Kubernetes {
             starts_together: has_no_workload
                 || (cluster.spec.hibernated && pods.is_empty())
                 || !(has_run || pods.iter().any(|pod| pod.is_broker_running())),
-            changes_image: pods
-                .iter()
-                .any(|pod| pod.broker().and_then(|it| it.image.as_ref()) != Some(image)),
             // One wildcard covers brokers that are added later.
             internal_names: [format!("*.{server_name}"), server_name.clone()].into(),
             listener_names: listener_names(

@@ -413,3 +413,44 @@ fn brokers_that_share_a_node_are_reported() {
         }
     });
 }
+
+/// The brokers of this fixture never respond, so their feature levels are unknown.
+#[test]
+fn new_image_reaches_no_template_until_the_levels_are_known_or_the_brokers_stop() {
+    run(async |mut fixture| {
+        let template_image = |fixture: &Fixture| {
+            let set =
+                fixture.server.object(WatchedKind::StatefulSet, "demo").expect("the set exists");
+            set["spec"]["template"]["spec"]["containers"][0]["image"].clone()
+        };
+        fixture.declare(&three_brokers());
+        fixture.settle().await;
+        for id in 0..3 {
+            let mut ready = pod(&format!("demo-{id}"), &status(true));
+            ready["status"]["conditions"] = json!([{ "type": "Ready", "status": "True" }]);
+            // A webhook has rewritten the name of the image.
+            ready["spec"] =
+                json!({ "containers": [{ "name": "broker", "image": "mirror/klamm:1" }] });
+            fixture.server.put(WatchedKind::Pod, ready);
+        }
+        fixture.settle().await;
+        let ready = fixture.condition("Ready");
+        assert!(!ready.contains("FeatureLevelsUnknown"), "{ready}");
+
+        let before = fixture.server.writes().len();
+        fixture.declare(&spec_with(json!({ "image": "klamm:2" })));
+        fixture.settle().await;
+        let ready = fixture.condition("Ready");
+        assert!(ready.starts_with("False FeatureLevelsUnknown"), "{ready}");
+        let writes = fixture.server.writes().split_off(before);
+        assert!(
+            !writes.iter().any(|it| it.contains("/statefulsets/") || it.starts_with("DELETE")),
+            "{writes:#?}"
+        );
+        assert_eq!(template_image(&fixture), "klamm:1");
+
+        fixture.declare(&spec_with(json!({ "image": "klamm:2", "hibernated": true })));
+        fixture.settle().await;
+        assert_eq!(template_image(&fixture), "klamm:2");
+    });
+}

@@ -18,7 +18,7 @@ use self::site::{Sites, Surroundings, resource};
 use super::frozen_volume::FrozenVolume;
 use super::rolls::wait_until_rolled;
 use super::runbooks::KubectlSession;
-use super::upgrades::{LATEST_RELEASE, from_release, upgrade_operator};
+use super::upgrades::{from_release, upgrade_operator};
 use super::{active_controller, wait_until_healthy};
 use crate::kube::{Scenario, TestContext};
 use crate::monitoring::{Alerts, Prometheus, Rules};
@@ -34,7 +34,7 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
     time_limit: Duration::from_secs(7200),
     is_smoke: false,
     needs_testbed: true,
-    run: |ctx| from_release(ctx, LATEST_RELEASE, run),
+    run: |ctx| from_release(ctx, run),
 }];
 
 const CLUSTER: &str = "cluster.klamm.io";
@@ -148,8 +148,6 @@ impl Production<'_> {
         upgrade_operator(self.ctx)?;
         self.roll("upgrade")?;
         self.plugin("cluster finalize")?;
-        self.shop.stop(&PRODUCERS)?;
-        self.shop.open(PRIMARY)?;
         self.ctx.patch(CLUSTER, PRIMARY, &json!({ "deletedTopicRetention": "1d" }))?;
         let backoff = format!("{}s", BACKOFF.as_secs());
         let queue =

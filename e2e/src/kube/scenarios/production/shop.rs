@@ -50,7 +50,7 @@ impl<'a> Shop<'a> {
 
     fn spawn(&self, cluster: &str, role: &str, argument: u64) -> Result<Process<Entry>> {
         let secret = self.ctx.secret(&format!("{cluster}-shop"))?;
-        let mut settings = json!({
+        let settings = json!({
             "bootstrap.servers": secret["bootstrap.servers"],
             "security.protocol": "SASL_SSL",
             "sasl.mechanism": secret["sasl.mechanism"],
@@ -58,10 +58,6 @@ impl<'a> Shop<'a> {
             "sasl.password": secret["password"],
             "ssl.ca.pem": secret["ca.crt"],
         });
-        // On the last release, librdkafka can store a batch twice if others are in flight behind it.
-        if self.starts == 1 && PRODUCERS.contains(&role) {
-            settings["max.in.flight"] = json!(1);
-        }
         let file = self.settings.path().join(role);
         std::fs::write(&file, settings.to_string())?;
         let mut command = self.ctx.env().command(&self.program[0]);

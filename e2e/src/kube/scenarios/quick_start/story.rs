@@ -13,7 +13,7 @@ use crate::kube::context::wait_until;
 use crate::kube::scenarios::rolls::wait_until_rolled;
 use crate::kube::scenarios::runbooks::{KubectlSession, lose_node, section};
 use crate::kube::scenarios::tiers::tiered_cluster;
-use crate::kube::scenarios::upgrades::{LATEST_RELEASE, build_release};
+use crate::kube::scenarios::upgrades::load_release;
 use crate::kube::scenarios::{cluster_with, topic, wait_until_healthy};
 use crate::kube::store::Store;
 use crate::kube::{Scenario, TestContext};
@@ -201,12 +201,9 @@ fn use_as_team(ctx: &TestContext<'_>, team: &TestContext<'_>, round: u32) -> Res
 
 /// Runs the previous release's brokers under this operator, and upgrades them.
 fn upgrade(old: &TestContext<'_>) -> Result<()> {
-    let image = build_release(LATEST_RELEASE)?.join("klamm.tar");
-    old.env().run_testbed(&["load", &image.to_string_lossy()])?;
+    let image = load_release(old)?;
     let session = KubectlSession::new(old)?;
-    old.apply(
-        &(cluster_with(3, &format!("image: 'klamm:{LATEST_RELEASE}'")) + &topic("orders", "")),
-    )?;
+    old.apply(&(cluster_with(3, &format!("image: '{image}'")) + &topic("orders", "")))?;
     session.run(&format!("{WAIT_FOR_ALL}; seq 100 | kubectl klamm produce orders"))?;
     let pods = old.pod_uids("demo")?;
     session.run("kubectl klamm upgrade")?;

@@ -12,13 +12,13 @@ use crate::kube::context::wait_until;
 use crate::kube::scenarios::rolls::wait_until_rolled;
 use crate::kube::scenarios::runbooks::KubectlSession;
 use crate::kube::scenarios::upgrades::upgrade_operator;
-use crate::kube::scenarios::{klamm_internal, topic, wait_until_healthy};
+use crate::kube::scenarios::{cluster_with, klamm_internal, topic, wait_until_healthy};
 use crate::kube::workload::{self, Workload};
 
 const TOPIC: &str = "secured";
 
 pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
-    workload::prepare(ctx, 3)?;
+    workload::prepare_with(ctx, &cluster_with(3, "security: {internal: Plaintext}"))?;
     let mutual =
         json!({ "name": "mutual", "port": 9093, "tls": true, "authentication": { "type": "TLS" } });
     let scram = json!({ "name": "scram", "port": 9094, "tls": true, "authentication": { "type": "SCRAM" } });
@@ -31,8 +31,6 @@ pub(super) fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         "Secured",
         "unauthenticated listeners: client, internal",
     )?;
-    ctx.patch(CLUSTER, "demo", &json!({ "security": { "internal": "MutualTLS" } }))?;
-    ctx.wait_for_condition(CLUSTER, "demo", "Stalled", "a version without TLS")?;
     ensure!(ctx.pod_uids("demo")? == released, "a broker was restarted before its upgrade");
     roll(ctx, &json!({ "security": null, "image": image })).context("upgrading")?;
     KubectlSession::new(ctx)?.run("kubectl klamm cluster finalize")?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use serde_json::{Value, json};
 
-use super::upgrades::{FIRST_RELEASE, from_release};
+use super::upgrades::from_release;
 use crate::kube::{Scenario, TestContext};
 
 mod certificates;
@@ -30,7 +30,7 @@ pub(super) const MIGRATION: Scenario = Scenario {
     time_limit: Duration::from_secs(1200),
     is_smoke: false,
     needs_testbed: true,
-    run: |ctx| from_release(ctx, FIRST_RELEASE, migration::run),
+    run: |ctx| from_release(ctx, migration::run),
 };
 
 pub(super) const ALL: &[Scenario] = &[
