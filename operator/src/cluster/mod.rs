@@ -29,6 +29,7 @@ mod upgrade;
 pub use apply::apply;
 pub use observe::{observe, observe_state};
 pub use plan::plan;
+pub(crate) use status::set_or_clear;
 pub use status::status;
 
 /// The observed state of a Cluster.

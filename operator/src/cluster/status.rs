@@ -161,7 +161,7 @@ fn deleted_claims(nodes: &[RunningNode]) -> Option<(ClusterReason, String)> {
 }
 
 /// Sets a condition to `True` if `cause` is given, and removes it otherwise.
-pub(super) fn set_or_clear(
+pub(crate) fn set_or_clear(
     status: &mut ClusterStatus,
     cluster: &Cluster,
     type_: &str,

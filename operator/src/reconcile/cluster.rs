@@ -1,12 +1,12 @@
-//! Reconciles one Cluster: observe, plan, apply, and update its status.
+//! Reconciles one Cluster: observe, plan, apply, and compute its status.
 
 use crds::cluster::ClusterReason;
 use crds::conditions::{NAMESPACE_UNWATCHED, VOLUMES_UNPROTECTED};
-use crds::{Cluster, ClusterStatus, Condition, Kind, Resource, conditions};
+use crds::{Cluster, ClusterStatus, Kind, Resource};
 
+use super::Requeue;
 use super::kinds::ResourceState;
-use super::status::{emit_events, write_status};
-use super::{ReconcileResult, Requeue};
+use super::status::Reconciled;
 use crate::cluster;
 use crate::now::Now;
 use crate::platform::{Platform, PlatformError, Resources, RunningBrokers, RunningNode};
@@ -18,7 +18,7 @@ pub(super) async fn reconcile(
     resources: &Resources,
     state: &mut ResourceState,
     now: Now,
-) -> ReconcileResult {
+) -> Reconciled {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
     let security_outcome = match platform.security() {
         Some(platform) => {
@@ -36,15 +36,11 @@ pub(super) async fn reconcile(
     let mut observed = cluster::observe(cluster, platform).await;
     let mut plan = cluster::plan(cluster, &observed, now);
     let mut outcome = cluster::apply(cluster, &plan, platform).await;
+    let steps = outcome.applied.len();
     if outcome.applied.contains(&cluster::Step::RemoveFinalizer) {
-        return ReconcileResult {
-            requeue: Requeue::Settled,
-            steps: outcome.applied.len(),
-            written: false,
-            is_idle: false,
-        };
+        return Reconciled::without_status(Requeue::Settled).after_steps(steps);
     }
-    if !outcome.applied.is_empty() {
+    if steps > 0 {
         observed = cluster::observe(cluster, platform).await;
     }
     // A change to security must not make a missing broker look like a rolling restart.
@@ -68,8 +64,7 @@ pub(super) async fn reconcile(
     let is_unchanged = cluster.status.as_ref() == Some(&status);
     // Back off: pods may be pending for days, and the platform triggers a reconcile once they are
     // scheduled.
-    let is_unreachable =
-        is_unchanged && outcome.applied.is_empty() && platform.admin(&key).is_err();
+    let is_unreachable = is_unchanged && steps == 0 && platform.admin(&key).is_err();
     let requeue = if security_outcome.has_written {
         Requeue::Soon
     } else if outcome.failure.is_some()
@@ -83,15 +78,8 @@ pub(super) async fn reconcile(
     } else {
         Requeue::Soon
     };
-    let mut written = false;
-    if !is_unchanged {
-        let old = cluster.status.as_ref().map(|it| it.conditions.as_slice());
-        emit_events(platform, &key, old.unwrap_or_default(), &status.conditions);
-        let mut new = cluster.clone();
-        new.status = Some(status);
-        written = write_status(platform, Resource::Cluster(Box::new(new)), state, now).await;
-    }
-    ReconcileResult { requeue, steps: outcome.applied.len(), written, is_idle: false }
+    let updated = Cluster { status: Some(status), ..cluster.clone() };
+    Reconciled::new(Resource::Cluster(Box::new(updated)), requeue).after_steps(steps)
 }
 
 /// The operator cannot see the resources of an unwatched namespace, so only the Cluster can report them.
@@ -103,21 +91,14 @@ fn report_unwatched(
 ) {
     let grants = cluster.spec.authorization.iter().flat_map(|it| &it.namespaces).map(|it| &it.name);
     let mut namespaces = cluster.spec.allowed_namespaces.names.iter().chain(grants);
-    let Some(unwatched) = namespaces.find(|it| !platform.watches(it)) else {
-        return conditions::clear(&mut status.conditions, NAMESPACE_UNWATCHED);
-    };
-    let condition = Condition {
-        type_: NAMESPACE_UNWATCHED.to_owned(),
-        status: true.into(),
-        reason: ClusterReason::NotInWatchNamespaces.as_str().to_owned(),
-        message: format!(
+    let cause = namespaces.find(|it| !platform.watches(it)).map(|unwatched| {
+        let message = format!(
             "the operator does not watch namespace {unwatched}, so its resources are ignored and \
              its Users cannot be revoked; hint: add it to the chart value watchNamespaces"
-        ),
-        observed_generation: cluster.metadata.generation,
-        last_transition_time: now.rfc3339(),
-    };
-    conditions::set(&mut status.conditions, condition);
+        );
+        (ClusterReason::NotInWatchNamespaces, message)
+    });
+    cluster::set_or_clear(status, cluster, NAMESPACE_UNWATCHED, cause, now);
 }
 
 fn report_volumes(
@@ -126,20 +107,20 @@ fn report_volumes(
     protected: Result<(), PlatformError>,
     now: Now,
 ) {
-    let cause = match protected.err().filter(|_| cluster.spec.deletion_protection) {
-        None => return conditions::clear(&mut status.conditions, VOLUMES_UNPROTECTED),
-        Some(PlatformError::Forbidden(_)) => "the operator may not read or change PersistentVolumes; hint: set the chart value protectVolumes".to_owned(),
-        Some(error) => error.to_string(),
+    let cause = match protected {
+        Err(error) if cluster.spec.deletion_protection => {
+            let detail = match error {
+                PlatformError::Forbidden(_) => "the operator may not read or change \
+                    PersistentVolumes; hint: set the chart value protectVolumes"
+                    .to_owned(),
+                error => error.to_string(),
+            };
+            let message = format!(
+                "deleting the namespace would delete the volumes, unless their reclaim policy is Retain: {detail}"
+            );
+            Some((ClusterReason::ReclaimPolicyNotSet, message))
+        }
+        Ok(()) | Err(_) => None,
     };
-    let condition = Condition {
-        type_: VOLUMES_UNPROTECTED.to_owned(),
-        status: true.into(),
-        reason: ClusterReason::ReclaimPolicyNotSet.as_str().to_owned(),
-        message: format!(
-            "deleting the namespace would delete the volumes, unless their reclaim policy is Retain: {cause}"
-        ),
-        observed_generation: cluster.metadata.generation,
-        last_transition_time: now.rfc3339(),
-    };
-    conditions::set(&mut status.conditions, condition);
+    cluster::set_or_clear(status, cluster, VOLUMES_UNPROTECTED, cause, now);
 }

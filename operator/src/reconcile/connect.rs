@@ -7,9 +7,9 @@ use crds::conditions::{READY, RECONCILING, STALLED};
 use crds::connect::ConnectReason;
 use crds::{Cluster, Connect, ConnectStatus, Key, Kind, Resource};
 
+use super::Requeue;
 use super::kinds::ResourceState;
-use super::status::{emit_events, set_ready, write_status};
-use super::{ReconcileResult, Requeue};
+use super::status::{Reconciled, set_ready};
 use crate::connect::references::{Redactor, Sources};
 use crate::connect::rest::Rest;
 use crate::connect::revisions::{self, Published};
@@ -39,8 +39,10 @@ struct Context<'a> {
 /// Returns why workers that have not started must not join their group. Without brokers, they wait for their topics.
 async fn group_refusal(platform: &dyn Platform, connect: &Connect) -> Option<Problem> {
     use ::client::admin::protection::{Change, Object, ObjectKind};
-    let has_workers = connect.status.as_ref().is_some_and(|it| it.replicas > 0);
-    let group = connect.spec.group_id.as_ref().filter(|_| !has_workers)?;
+    if connect.status.as_ref().is_some_and(|it| it.replicas > 0) {
+        return None;
+    }
+    let group = connect.spec.group_id.as_ref()?;
     let admin = platform
         .admin(&crds::resource::cluster_key(&connect.spec.cluster_ref, &connect.metadata))
         .ok()?;
@@ -65,9 +67,9 @@ pub(super) async fn reconcile(
     resources: &Resources,
     state: &mut ResourceState,
     now: Now,
-) -> ReconcileResult {
+) -> Reconciled {
     let Some((connect_platform, security)) = platform.connect().zip(platform.security()) else {
-        return ReconcileResult::RETRY;
+        return Reconciled::without_status(Requeue::Retry);
     };
     let key = crds::resource::key(Kind::Connect, &connect.metadata);
     let mut ctx = Context {
@@ -80,10 +82,10 @@ pub(super) async fn reconcile(
     };
     if connect.metadata.deletion_timestamp.is_some() {
         return match ctx.delete(platform, now).await {
-            Ok(requeue) => ReconcileResult { requeue, ..ReconcileResult::RETRY },
+            Ok(requeue) => Reconciled::without_status(requeue),
             Err(error) => {
                 tracing::warn!(resource = %key, %error, "cannot delete the workers");
-                ReconcileResult::RETRY
+                Reconciled::without_status(Requeue::Retry)
             }
         };
     }
@@ -139,13 +141,8 @@ pub(super) async fn reconcile(
         connect.metadata.generation,
         now,
     );
-    let mut written = false;
-    if status != old {
-        emit_events(platform, &key, &old.conditions, &status.conditions);
-        let new = Connect { status: Some(status), ..connect.clone() };
-        written = write_status(platform, Resource::Connect(Box::new(new)), state, now).await;
-    }
-    ReconcileResult { requeue, written, ..ReconcileResult::RETRY }
+    let updated = Connect { status: Some(status), ..connect.clone() };
+    Reconciled::new(Resource::Connect(Box::new(updated)), requeue)
 }
 
 /// What the workers were told to run.

@@ -1,4 +1,4 @@
-//! Reconciles one Connector: finds its workers, applies its spec, and writes its status.
+//! Reconciles one Connector: finds its workers, applies its spec, and computes its status.
 
 use crds::conditions::{self, PROGRESSING, READY, RECONCILING, STALLED};
 use crds::connect::ConnectReason;
@@ -7,9 +7,9 @@ use crds::resource::cluster_key;
 use crds::{Connector, ConnectorStatus, Kind, Resource};
 use error_report::ErrorReport;
 
+use super::Requeue;
 use super::kinds::ResourceState;
-use super::status::{emit_events, emit_retained, set_ready, write_status};
-use super::{ReconcileResult, Requeue};
+use super::status::{Reconciled, emit_retained, set_ready};
 use crate::connect::login;
 use crate::connect::references::Redactor;
 use crate::connect::rest::Rest;
@@ -24,7 +24,7 @@ pub(super) async fn reconcile(
     resources: &Resources,
     state: &mut ResourceState,
     now: Now,
-) -> ReconcileResult {
+) -> Reconciled {
     let key = crds::resource::key(Kind::Connector, &connector.metadata);
     let old = connector.status.clone().unwrap_or_default();
     let mut status =
@@ -38,9 +38,9 @@ pub(super) async fn reconcile(
         match run(platform, connector, resources, (memory, &mut status), now).await {
             Some(outcome) => outcome,
             None if platform.remove_finalizer(&key).await.is_ok() => {
-                return ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
+                return Reconciled::without_status(Requeue::Settled);
             }
-            None => return ReconcileResult::RETRY,
+            None => return Reconciled::without_status(Requeue::Retry),
         };
     use ConnectorReason as Reason;
     let (active, requeue) = match reason {
@@ -70,17 +70,10 @@ pub(super) async fn reconcile(
         connector.metadata.generation,
         now,
     );
-    let mut written = false;
-    if status != old {
-        // Tasks pass through other states whenever a worker restarts, which is not worth an Event.
-        let was_new = conditions::get(&old.conditions, READY).is_none();
-        if reason != Reason::Applying || was_new {
-            emit_events(platform, &key, &old.conditions, &status.conditions);
-        }
-        let new = Connector { status: Some(status), ..connector.clone() };
-        written = write_status(platform, Resource::Connector(Box::new(new)), state, now).await;
-    }
-    ReconcileResult { requeue, written, ..ReconcileResult::RETRY }
+    // Tasks pass through other states whenever a worker restarts, which is not worth an Event.
+    let is_quiet = reason == Reason::Applying && conditions::get(&old.conditions, READY).is_some();
+    let updated = Connector { status: Some(status), ..connector.clone() };
+    Reconciled { is_quiet, ..Reconciled::new(Resource::Connector(Box::new(updated)), requeue) }
 }
 
 /// Returns the other Connector that manages the same connector. One that is being deleted hands it over.
@@ -134,7 +127,8 @@ async fn run(
     let workers = workers_platform.workers(connect).await.unwrap_or_default();
     let cluster_key = cluster_key(&connect.spec.cluster_ref, &connect.metadata);
     let cluster = resources.cluster(&cluster_key);
-    let Some(cluster) = cluster.filter(|_| !workers.ready.is_empty()) else {
+    let has_ready_worker = !workers.ready.is_empty();
+    let (Some(cluster), true) = (cluster, has_ready_worker) else {
         // Without a Cluster there are no configurations, and workers that never ran have none of this resource's.
         // A re-created Connect has those of its predecessor.
         let has_run = status.type_.is_some()

@@ -1,10 +1,10 @@
-//! Reconciles one ConsumerGroup: observe, plan, apply, and update its status.
+//! Reconciles one ConsumerGroup: observe, plan, apply, and compute its status.
 
-use crds::{ConsumerGroup, Kind, Resource};
+use crds::{ConsumerGroup, Resource};
 
+use super::Requeue;
 use super::kinds::{ParentState, ResourceState};
-use super::status::{emit_events, write_status};
-use super::{ReconcileResult, Requeue};
+use super::status::Reconciled;
 use crate::cluster::ClusterState;
 use crate::consumer_group::{self, Progress};
 use crate::now::{Now, parse_rfc3339, rfc3339};
@@ -16,7 +16,7 @@ pub(super) async fn reconcile(
     (cluster, admin): ParentState,
     state: &mut ResourceState,
     now: Now,
-) -> ReconcileResult {
+) -> Reconciled {
     let lag_admin = admin.clone();
     let result = consumer_group::observe(group, cluster.clone(), admin.clone(), now).await;
     let mut observed = result.unwrap_or_else(|error| consumer_group::Observed::unreachable(&error));
@@ -27,21 +27,15 @@ pub(super) async fn reconcile(
         plan = waiting;
     }
     let outcome = consumer_group::apply(group, &plan, admin.as_ref(), platform).await;
+    let steps = outcome.applied.len();
     if outcome.applied.contains(&consumer_group::Step::RemoveFinalizer) {
-        return ReconcileResult {
-            requeue: Requeue::Settled,
-            steps: outcome.applied.len(),
-            written: false,
-            is_idle: false,
-        };
+        return Reconciled::without_status(Requeue::Settled).after_steps(steps);
     }
-    if !outcome.applied.is_empty() {
+    if steps > 0 {
         // If this fails, the next reconcile finds the result in the group's reset history.
         match consumer_group::observe(group, cluster, admin, now).await {
             Ok(after) => observed = after,
-            Err(_) => {
-                return ReconcileResult { steps: outcome.applied.len(), ..ReconcileResult::RETRY };
-            }
+            Err(_) => return Reconciled::without_status(Requeue::Retry).after_steps(steps),
         }
     }
     let progress = state.progress.get_or_insert_with(|| progress_from_status(group));
@@ -61,22 +55,19 @@ pub(super) async fn reconcile(
         (Some(consumer_group::Failure::Rejected(_)) | None, _) if is_pending => Requeue::Soon,
         (Some(consumer_group::Failure::Rejected(_)) | None, _) => Requeue::Settled,
     };
-    let old = group.status.clone().unwrap_or_default();
     let since = state.status_written_at.map(|written_at| now.tick.saturating_sub(written_at));
     let interval = platform.limits().lag_update_interval;
-    let mut written = false;
-    if group.status.is_none() || consumer_group::needs_update(&old, &status, since, interval) {
-        let key = crds::resource::key(Kind::ConsumerGroup, &group.metadata);
-        emit_events(platform, &key, &old.conditions, &status.conditions);
-        if let (Some(lag), Some(admin)) = (&mut status.lag, &lag_admin) {
-            let since = consumer_group::oldest_unread_timestamp(&observed.positions, admin).await;
-            lag.behind_since = since.map(rfc3339);
-        }
-        let mut new = group.clone();
-        new.status = Some(status);
-        written = write_status(platform, Resource::ConsumerGroup(Box::new(new)), state, now).await;
+    if let Some(old) = &group.status
+        && !consumer_group::needs_update(old, &status, since, interval)
+    {
+        return Reconciled::without_status(requeue).after_steps(steps);
     }
-    ReconcileResult { requeue, steps: outcome.applied.len(), written, is_idle: false }
+    if let (Some(lag), Some(admin)) = (&mut status.lag, &lag_admin) {
+        let since = consumer_group::oldest_unread_timestamp(&observed.positions, admin).await;
+        lag.behind_since = since.map(rfc3339);
+    }
+    let updated = ConsumerGroup { status: Some(status), ..group.clone() };
+    Reconciled::new(Resource::ConsumerGroup(Box::new(updated)), requeue).after_steps(steps)
 }
 
 fn progress_from_status(group: &ConsumerGroup) -> Progress {

@@ -7,7 +7,7 @@ use client::admin::protection::Change;
 use crds::{Key, Kind, Resource};
 use error_report::ErrorReport;
 
-use super::status::{emit_deleting, emit_retained};
+use super::status::{Reconciled, emit_deleting, emit_events, emit_retained};
 use super::{ReconcileResult, Requeue};
 use crate::cluster::{self, ClusterState};
 use crate::consumer_group::Progress;
@@ -117,7 +117,8 @@ async fn retention(
         .map(Retention::Refused)
 }
 
-/// Ensures the resource's finalizer, applies the rules of [`tenancy`], then runs the reconciler of its kind.
+/// Ensures the resource's finalizer, applies the rules of [`tenancy`], runs the reconciler of its kind,
+/// and writes the status that it returns.
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     resource: &Resource,
@@ -160,7 +161,7 @@ pub(super) async fn reconcile(
         }
     };
     state.siblings.begin(resource, resources, platform.sibling_delay());
-    let result = match resource {
+    let reconciled = match resource {
         Resource::Cluster(it) => {
             Box::pin(super::cluster::reconcile(platform, it, resources, state, now)).await
         }
@@ -168,15 +169,8 @@ pub(super) async fn reconcile(
             Box::pin(super::user::reconcile(platform, it, resources, view, state, now)).await
         }
         Resource::Schema(it) => {
-            Box::pin(super::schema::reconcile(
-                platform,
-                it,
-                resources,
-                &parent_state().0,
-                state,
-                now,
-            ))
-            .await
+            let (cluster, _) = parent_state();
+            Box::pin(super::schema::reconcile(platform, it, resources, &cluster, now)).await
         }
         Resource::Mirror(it) => {
             Box::pin(super::mirror::reconcile(platform, it, resources, standing, state, now)).await
@@ -194,6 +188,37 @@ pub(super) async fn reconcile(
             super::consumer_group::reconcile(platform, it, parent_state(), state, now).await
         }
     };
+    finish(platform, resource, reconciled, state, now).await
+}
+
+/// Emits the Events of a changed status, and writes it.
+async fn finish(
+    platform: &dyn Platform,
+    resource: &Resource,
+    reconciled: Reconciled,
+    state: &mut ResourceState,
+    now: Now,
+) -> ReconcileResult {
+    let Reconciled { updated, requeue, steps, may_idle, is_quiet } = reconciled;
+    let mut result = ReconcileResult { requeue, steps, written: false, is_idle: may_idle };
+    if let Some(mut updated) = updated.filter(|updated| updated != resource) {
+        result.is_idle = false;
+        if !is_quiet {
+            emit_events(platform, &resource.key(), resource.conditions(), updated.conditions());
+        }
+        if state.siblings.adjust(&mut updated, now.tick) {
+            match platform.write_status(&updated).await {
+                Ok(()) => {
+                    state.status_written_at = Some(now.tick);
+                    result.written = true;
+                }
+                // The next reconcile computes the same status and retries the write.
+                Err(error) => {
+                    tracing::warn!(resource = %resource.key(), %error, "cannot update the status");
+                }
+            }
+        }
+    }
     if state.siblings.is_waiting() {
         return ReconcileResult { requeue: Requeue::Soon, is_idle: false, ..result };
     }

@@ -1,4 +1,4 @@
-//! Reconciles one Mirror: publishes its credentials, applies its definition, and writes its status.
+//! Reconciles one Mirror: publishes its credentials, applies its definition, and computes its status.
 
 use client::Admin;
 use client::admin::mirrors::{
@@ -9,9 +9,9 @@ use crds::mirror::{MirrorPart, MirrorReason};
 use crds::resource::cluster_key;
 use crds::{Cluster, Kind, Mirror, MirrorStatus, Resource};
 
+use super::Requeue;
 use super::kinds::ResourceState;
-use super::status::{emit_events, set_ready, write_status};
-use super::{ReconcileResult, Requeue};
+use super::status::{Reconciled, set_ready};
 use crate::mirror::{Problem, credentials, plan, status};
 use crate::now::Now;
 use crate::owners::Standing;
@@ -23,10 +23,9 @@ pub(super) async fn reconcile(
     mirror: &Mirror,
     resources: &Resources,
     standing: Standing<'_>,
-    state: &mut ResourceState,
+    state: &ResourceState,
     now: Now,
-) -> ReconcileResult {
-    let key = crds::resource::key(Kind::Mirror, &mirror.metadata);
+) -> Reconciled {
     let old = mirror.status.clone().unwrap_or_default();
     let mut status =
         MirrorStatus { observed_generation: mirror.metadata.generation, ..old.clone() };
@@ -34,9 +33,7 @@ pub(super) async fn reconcile(
     let cluster = cluster.filter(|it| it.metadata.deletion_timestamp.is_none());
     let (reason, message) = if mirror.metadata.deletion_timestamp.is_some() {
         match delete(platform, mirror, cluster).await {
-            Ok(()) => {
-                return ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
-            }
+            Ok(()) => return Reconciled::without_status(Requeue::Settled),
             Err(problem) => problem,
         }
     } else {
@@ -67,13 +64,11 @@ pub(super) async fn reconcile(
         .status_written_at
         .is_some_and(|at| now.tick < at + platform.limits().lag_update_interval);
     let has_new_lag_only = status == MirrorStatus { lag: status.lag, ..old.clone() };
-    let mut written = false;
-    if status != old && !(is_recent && has_new_lag_only) {
-        emit_events(platform, &key, &old.conditions, &status.conditions);
-        let new = Mirror { status: Some(status), ..mirror.clone() };
-        written = write_status(platform, Resource::Mirror(Box::new(new)), state, now).await;
+    if is_recent && has_new_lag_only {
+        return Reconciled::without_status(requeue);
     }
-    ReconcileResult { requeue, written, ..ReconcileResult::RETRY }
+    let updated = Mirror { status: Some(status), ..mirror.clone() };
+    Reconciled::new(Resource::Mirror(Box::new(updated)), requeue)
 }
 
 fn not_ready(cause: impl std::fmt::Display) -> Problem {

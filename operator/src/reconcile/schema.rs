@@ -1,13 +1,12 @@
-//! Reconciles one Schema: plan, update the registry, and write its status.
+//! Reconciles one Schema: plan, update the registry, and compute its status.
 
 use crds::conditions::{self, CONFIG_LEFTOVER, READY, RECONCILING, STALLED};
 use crds::registry::SchemaReason;
 use crds::resource::cluster_key;
 use crds::{Condition, Kind, Resource, Schema, SchemaStatus};
 
-use super::kinds::ResourceState;
-use super::status::{emit_events, emit_retained, write_status};
-use super::{ReconcileResult, Requeue};
+use super::Requeue;
+use super::status::{Reconciled, emit_retained, set_ready};
 use crate::cluster::ClusterState;
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
@@ -18,13 +17,11 @@ pub(super) async fn reconcile(
     schema: &Schema,
     resources: &Resources,
     cluster_state: &ClusterState,
-    state: &mut ResourceState,
     now: Now,
-) -> ReconcileResult {
+) -> Reconciled {
     let key = crds::resource::key(Kind::Schema, &schema.metadata);
-    let old = schema.status.clone().unwrap_or_default();
-    let mut status =
-        SchemaStatus { observed_generation: schema.metadata.generation, ..old.clone() };
+    let mut status = schema.status.clone().unwrap_or_default();
+    status.observed_generation = schema.metadata.generation;
     let (reason, message) = match run(
         platform,
         schema,
@@ -38,14 +35,12 @@ pub(super) async fn reconcile(
             (SchemaReason::InSync, String::new())
         }
         Ok(()) => match platform.remove_finalizer(&key).await {
-            Ok(()) => {
-                return ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
-            }
+            Ok(()) => return Reconciled::without_status(Requeue::Settled),
             Err(error) => (SchemaReason::StepFailed, error.to_string()),
         },
         Err(problem) => problem,
     };
-    let (active, next) = match reason {
+    let (active, requeue) = match reason {
         SchemaReason::InSync => (READY, Requeue::Settled),
         SchemaReason::ClusterNotReady
         | SchemaReason::ReferenceNotFound
@@ -54,22 +49,10 @@ pub(super) async fn reconcile(
         SchemaReason::Refused => (STALLED, Requeue::Retry),
         _ => (STALLED, Requeue::Settled),
     };
-    let ready = Condition {
-        type_: READY.to_owned(),
-        status: (active == READY).into(),
-        reason: reason.as_str().to_owned(),
-        message,
-        observed_generation: status.observed_generation,
-        last_transition_time: now.rfc3339(),
-    };
-    conditions::set_ready(&mut status.conditions, ready, active);
-    let mut written = false;
-    if status != old {
-        emit_events(platform, &key, &old.conditions, &status.conditions);
-        let new = Schema { status: Some(status), ..schema.clone() };
-        written = write_status(platform, Resource::Schema(Box::new(new)), state, now).await;
-    }
-    ReconcileResult { requeue: next, written, ..ReconcileResult::RETRY }
+    let generation = schema.metadata.generation;
+    set_ready(&mut status.conditions, (reason.as_str(), message), active, generation, now);
+    let updated = Schema { status: Some(status), ..schema.clone() };
+    Reconciled::new(Resource::Schema(Box::new(updated)), requeue)
 }
 
 async fn run(

@@ -1,32 +1,36 @@
-//! Writes a resource's status and emits events for changed conditions.
+//! What a kind's reconciler returns, and the Events that a change of its status causes.
 
 use crds::cluster::ClusterReason;
 use crds::conditions::Severity;
 use crds::{Key, Resource};
 
-use super::kinds::ResourceState;
 use crate::now::Now;
-use crate::platform::{Event, Platform};
+use crate::platform::{Event, Platform, Requeue};
 
-pub(super) async fn write_status(
-    platform: &dyn Platform,
-    mut resource: Resource,
-    state: &mut ResourceState,
-    now: Now,
-) -> bool {
-    if !state.siblings.adjust(&mut resource, now.tick) {
-        return false;
+/// The result of a kind's reconciler. `kinds.rs` compares the status, and writes it.
+pub(super) struct Reconciled {
+    /// The resource with its new status; `None` keeps the stored one.
+    pub(super) updated: Option<Resource>,
+    pub(super) requeue: Requeue,
+    /// The number of steps that were applied.
+    pub(super) steps: usize,
+    /// Whether the resource matches its spec, and the brokers would report a change of its counterpart.
+    pub(super) may_idle: bool,
+    /// Whether the new status is not worth an Event.
+    pub(super) is_quiet: bool,
+}
+
+impl Reconciled {
+    pub(super) fn new(updated: Resource, requeue: Requeue) -> Self {
+        Self { updated: Some(updated), ..Self::without_status(requeue) }
     }
-    match platform.write_status(&resource).await {
-        Ok(()) => {
-            state.status_written_at = Some(now.tick);
-            true
-        }
-        Err(error) => {
-            // The next reconcile computes the same status and retries the write.
-            tracing::warn!(resource = %resource.key(), %error, "cannot update the status");
-            false
-        }
+
+    pub(super) fn without_status(requeue: Requeue) -> Self {
+        Self { updated: None, requeue, steps: 0, may_idle: false, is_quiet: false }
+    }
+
+    pub(super) fn after_steps(self, steps: usize) -> Self {
+        Self { steps, ..self }
     }
 }
 

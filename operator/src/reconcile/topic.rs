@@ -1,11 +1,11 @@
-//! Reconciles one Topic: observe, plan, apply, and update its status.
+//! Reconciles one Topic: observe, plan, apply, and compute its status.
 
 use crds::topic::TopicReason;
-use crds::{Kind, Resource, Topic};
+use crds::{Resource, Topic};
 
+use super::Requeue;
 use super::kinds::{ParentState, ResourceState};
-use super::status::{emit_events, write_status};
-use super::{ReconcileResult, Requeue};
+use super::status::Reconciled;
 use crate::cluster::ClusterState;
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
@@ -18,21 +18,21 @@ pub(super) async fn reconcile(
     (cluster, admin): ParentState,
     state: &mut ResourceState,
     now: Now,
-) -> ReconcileResult {
+) -> Reconciled {
     let result = topic::observe(topic, cluster.clone(), resources, admin.clone()).await;
     let mut observed = result.unwrap_or_else(|error| topic::Observed::unreachable(&error));
     let plan = topic::plan(topic, &observed);
     let is_replaced =
         plan.rejections.iter().any(|it| it.reason == TopicReason::RecreatedExternally);
-    if let Some((admin, found)) =
-        admin.as_ref().zip(observed.topic.as_ref()).filter(|_| is_replaced)
+    if is_replaced
+        && let Some(admin) = &admin
+        && let Some(found) = &observed.topic
         && let Ok(id) = found.id.parse()
         && admin.was_undeleted(id).await == Ok(true)
     {
         let new = Topic { status: Some(topic::before_adoption(topic)), ..topic.clone() };
         state.is_creating = false;
-        let written = write_status(platform, Resource::Topic(Box::new(new)), state, now).await;
-        return ReconcileResult { requeue: Requeue::Soon, written, ..ReconcileResult::RETRY };
+        return Reconciled::new(Resource::Topic(Box::new(new)), Requeue::Soon);
     }
     let mut outcome = topic::apply(topic, &plan, admin.as_ref(), platform).await;
     outcome.created_earlier =
@@ -40,20 +40,14 @@ pub(super) async fn reconcile(
     state.is_creating = outcome.created_earlier
         || outcome.may_have_created
         || matches!(outcome.applied.first(), Some(topic::Step::Create(_)));
+    let steps = outcome.applied.len();
     if outcome.applied.contains(&topic::Step::RemoveFinalizer) {
-        return ReconcileResult {
-            requeue: Requeue::Settled,
-            steps: outcome.applied.len(),
-            written: false,
-            is_idle: false,
-        };
+        return Reconciled::without_status(Requeue::Settled).after_steps(steps);
     }
-    if !outcome.applied.is_empty() {
+    if steps > 0 {
         match topic::observe(topic, cluster, resources, admin).await {
             Ok(after) => observed = after,
-            Err(_) => {
-                return ReconcileResult { steps: outcome.applied.len(), ..ReconcileResult::RETRY };
-            }
+            Err(_) => return Reconciled::without_status(Requeue::Retry).after_steps(steps),
         }
     }
     let status = topic::status(topic, &observed, &plan, &outcome, now);
@@ -68,18 +62,9 @@ pub(super) async fn reconcile(
         }
         (None, ClusterState::Ready { .. }) => Requeue::Settled,
     };
-    let mut written = false;
-    let is_unchanged = topic.status.as_ref() == Some(&status);
-    let is_idle = is_unchanged && requeue == Requeue::Settled && plan == topic::Plan::default();
-    if !is_unchanged {
-        let key = crds::resource::key(Kind::Topic, &topic.metadata);
-        let old = topic.status.as_ref().map(|it| it.conditions.as_slice());
-        emit_events(platform, &key, old.unwrap_or_default(), &status.conditions);
-        let mut new = topic.clone();
-        new.status = Some(status);
-        written = write_status(platform, Resource::Topic(Box::new(new)), state, now).await;
-    }
-    ReconcileResult { requeue, steps: outcome.applied.len(), written, is_idle }
+    let may_idle = requeue == Requeue::Settled && plan == topic::Plan::default();
+    let updated = Topic { status: Some(status), ..topic.clone() };
+    Reconciled { steps, may_idle, ..Reconciled::new(Resource::Topic(Box::new(updated)), requeue) }
 }
 
 /// Whether the next reconcile has follow-up work: recreating a deleted topic, recording the ID of a

@@ -1,4 +1,4 @@
-//! Reconciles one User: plan, update its Secret and the brokers, and write its status.
+//! Reconciles one User: plan, update its Secret and the brokers, and compute its status.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use crds::user::UserReason;
 use crds::{Cluster, Kind, Resource, User, UserStatus};
 use serde_json::{Value, json};
 
+use super::Requeue;
 use super::kinds::{BrokerView, ResourceState};
-use super::status::{emit_events, write_status};
-use super::{ReconcileResult, Requeue};
+use super::status::{Reconciled, set_ready};
 use crate::cluster::ClusterState;
 use crate::now::Now;
 use crate::owners::Standing;
@@ -42,9 +42,7 @@ pub(super) async fn reconcile(
     BrokerView { parent, standing }: BrokerView<'_>,
     state: &mut ResourceState,
     now: Now,
-) -> ReconcileResult {
-    const SETTLED: ReconcileResult =
-        ReconcileResult { requeue: Requeue::Settled, ..ReconcileResult::RETRY };
+) -> Reconciled {
     let key = crds::resource::key(Kind::User, &user.metadata);
     let cluster_key = cluster_key(&user.spec.cluster_ref, &user.metadata);
     let cluster =
@@ -56,7 +54,7 @@ pub(super) async fn reconcile(
         .as_ref()
         .is_some_and(|(last_inputs, recheck_at)| *last_inputs == inputs && now.tick < *recheck_at)
     {
-        return SETTLED;
+        return Reconciled::without_status(Requeue::Settled);
     }
     let is_deleted = user.metadata.deletion_timestamp.is_some();
     let mut status = user.status.clone().unwrap_or_default();
@@ -78,11 +76,11 @@ pub(super) async fn reconcile(
                 .run(with_standing(user::plan(user, cluster, conflicting), user, standing))
                 .await
         }
-        None if is_deleted => match platform.security().filter(|_| status.principal.is_some()) {
-            Some(security) => {
+        None if is_deleted => match platform.security() {
+            Some(security) if status.principal.is_some() => {
                 revocations::defer(security, &cluster_key, user).await.map_err(Into::into)
             }
-            None => Ok(()),
+            Some(_) | None => Ok(()),
         },
         None => {
             Err(Problem::new(UserReason::ClusterNotFound, crate::cluster::not_found(&cluster_key)))
@@ -90,7 +88,7 @@ pub(super) async fn reconcile(
     };
     let Problem { reason, message } = match result {
         Ok(()) if is_deleted => match platform.remove_finalizer(&key).await {
-            Ok(()) => return SETTLED,
+            Ok(()) => return Reconciled::without_status(Requeue::Settled),
             Err(error) => error.into(),
         },
         Ok(()) if cluster.is_some_and(|it| it.spec.authorization.is_none()) => Problem::new(
@@ -101,24 +99,25 @@ pub(super) async fn reconcile(
         Err(problem) => problem,
     };
     status.observed_generation = user.metadata.generation;
-    user::set_conditions(&mut status, reason, &message, now);
+    let active = user::active_condition(reason);
+    set_ready(
+        &mut status.conditions,
+        (reason.as_str(), message),
+        active,
+        user.metadata.generation,
+        now,
+    );
     let is_current = user.status.as_ref() == Some(&status);
     let recheck_at = now.tick + platform.limits().resync_period * RECHECK_PERIODS;
     user_state.in_sync =
         (is_current && reason == UserReason::InSync).then_some((inputs, recheck_at));
-    let next = match reason {
+    let requeue = match reason {
         UserReason::Syncing => Requeue::Soon,
         UserReason::StepFailed | UserReason::Forbidden => Requeue::Retry,
         _ => Requeue::Settled,
     };
-    let mut written = false;
-    if !is_current {
-        let old = user.status.as_ref().map(|it| it.conditions.as_slice());
-        emit_events(platform, &key, old.unwrap_or_default(), &status.conditions);
-        let new = User { status: Some(status), ..user.clone() };
-        written = write_status(platform, Resource::User(Box::new(new)), state, now).await;
-    }
-    ReconcileResult { requeue: next, written, ..SETTLED }
+    let updated = User { status: Some(status), ..user.clone() };
+    Reconciled::new(Resource::User(Box::new(updated)), requeue)
 }
 
 /// Keeps a new User from a principal that is, or may be, someone else's.

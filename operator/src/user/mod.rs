@@ -19,7 +19,7 @@ mod tests;
 
 pub(crate) use access::Access;
 pub(crate) use plan::{Plan, may_adopt, may_claim, plan};
-pub(crate) use status::set_conditions;
+pub(crate) use status::active_condition;
 
 /// The reason why a User does not match its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,14 +1,12 @@
 //! The conditions of a User. Performs no I/O.
 
-use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::conditions::{READY, RECONCILING, STALLED};
 use crds::user::UserReason;
-use crds::{Condition, UserStatus};
 
-use crate::now::Now;
-
-pub(crate) fn set_conditions(status: &mut UserStatus, reason: UserReason, message: &str, now: Now) {
+/// Returns the one of `Ready`, `Reconciling` and `Stalled` that is true for a reason.
+pub(crate) fn active_condition(reason: UserReason) -> &'static str {
     use UserReason as R;
-    let active = match reason {
+    match reason {
         R::InSync => READY,
         R::Syncing | R::ClusterNotReady | R::StepFailed => RECONCILING,
         R::ClusterNotFound
@@ -19,14 +17,5 @@ pub(crate) fn set_conditions(status: &mut UserStatus, reason: UserReason, messag
         | R::InvalidSpec
         | R::Conflict
         | R::Forbidden => STALLED,
-    };
-    let ready = Condition {
-        type_: READY.to_owned(),
-        status: (active == READY).into(),
-        reason: reason.as_str().to_owned(),
-        message: message.to_owned(),
-        observed_generation: status.observed_generation,
-        last_transition_time: now.rfc3339(),
-    };
-    conditions::set_ready(&mut status.conditions, ready, active);
+    }
 }
