@@ -103,7 +103,7 @@ impl NameField {
         let qualified = name.strip_prefix(":.").and_then(|it| it.split_once(':'));
         let name = qualified.filter(|(context, _)| !context.is_empty()).map_or(name, |it| it.1);
         // Validation takes a prefix of subjects. Elsewhere `*` is an ordinary character.
-        let prefix = name.strip_suffix('*').filter(|_| self.kind == Kind::Topic);
+        let prefix = if self.kind == Kind::Topic { name.strip_suffix('*') } else { None };
         let topic = prefix.or(name.strip_suffix("-value")).or(name.strip_suffix("-key"));
         let topic = topic.unwrap_or(name).replace('/', ".");
         grant.covers(&topic, prefix.is_some(), self.usage == Usage::Read)

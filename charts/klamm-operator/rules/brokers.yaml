@@ -1,6 +1,6 @@
-# What Prometheus records and alerts on, of brokers. The chart gives this to Prometheus' operator; `rule_files` of a
-# Prometheus without one takes it as it is. The labels `namespace` and `klamm_io_cluster` have to say whose a series is
-# (docs/operations/monitor.md). brokers_test.yaml says when each alert fires, and when not.
+# Recording and alerting rules for brokers. The chart puts them into a PrometheusRule, and a plain Prometheus can list
+# this file in `rule_files`. Each series needs the labels `namespace` and `klamm_io_cluster`
+# (docs/operations/monitor.md). brokers_test.yaml shows when each alert fires.
 groups:
   - name: klamm-brokers
     rules:
@@ -19,10 +19,11 @@ groups:
             * on (namespace, pod, instance) group_left (broker)
             max by (namespace, pod, instance, broker) (klamm_broker_info)
           )
-      # Who is being restarted, or was within the last minutes: another controller may not have told it yet.
+      # The brokers that are being restarted, or were in the last five minutes. A new controller may not report the
+      # lease yet.
       - record: klamm:restarting:max
         expr: max by (namespace, klamm_io_cluster, broker) (max_over_time(klamm_disruption_lease[5m]))
-      # Worth keeping for longer than all the rest.
+      # Summaries that are worth keeping longer than the other series.
       - record: klamm:received_bytes:rate5m
         expr: sum by (namespace, klamm_io_cluster) (rate(klamm_topic_received_bytes_total[5m]))
       - record: klamm:sent_bytes:rate5m
@@ -33,7 +34,7 @@ groups:
             rate(klamm_request_duration_seconds_bucket[5m])
           ))
 
-      # A topic with one replica is away while its broker restarts: that takes less than three minutes.
+      # A topic with one replica is offline while its broker restarts, which takes less than three minutes.
       - alert: KlammPartitionsOffline
         expr: max by (namespace, klamm_io_cluster) (klamm_cluster_offline_partitions) > 0
         for: 3m
@@ -57,8 +58,9 @@ groups:
             still read.
           runbook_url: docs/runbooks/partitions-under-min-isr.md
 
-      # A cluster that is just being formed has had no election yet. If all brokers are away, nobody tells anything:
-      # then some do not answer, and did so within the last day. Who sleeps has no pods, and who is fenced answers.
+      # The term excludes a new cluster before its first election. The second part covers a cluster whose brokers all
+      # fail their scrapes, and that had a controller within the last day. A hibernated cluster has no pods to scrape,
+      # and a fenced broker still responds.
       - alert: KlammNoController
         expr: |
           sum by (namespace, klamm_io_cluster) (klamm_active_controller) == 0
@@ -76,7 +78,7 @@ groups:
             all run are still served, failover does not work, and topics cannot be changed.
           runbook_url: docs/runbooks/quorum.md
 
-      # The rest waits while a broker is taken away in order, one at a time and only if the others can do without it.
+      # A planned restart is no alert: it stops one broker, and only after the restart check.
       - alert: KlammBrokerMissing
         expr: |
           max by (namespace, klamm_io_cluster) (klamm_cluster_brokers{state="fenced"}) > 0
@@ -143,7 +145,8 @@ groups:
           description: Retention by age and compaction are paused, so the disks fill.
           runbook_url: docs/runbooks/broker-degraded.md
 
-      # Each time it is back before anybody misses it. Who is restarted in order gets a new pod, and a new series.
+      # Catches a broker that returns too quickly for KlammBrokerMissing. A planned restart creates a new pod and a new
+      # series, so it does not count.
       - alert: KlammBrokerRestarts
         expr: |
           sum by (namespace, klamm_io_cluster, instance, pod) (changes(klamm_process_start_time_seconds[1h])) > 2
@@ -190,7 +193,7 @@ groups:
             The restarted broker has not come back or has not caught up. No other broker can be restarted until it does.
           runbook_url: docs/runbooks/change-stuck.md
 
-      # Where nothing is decided, one that is dead lacks nothing. If it is a controller only, nobody else misses it.
+      # An idle quorum writes no entries, so a dead voter shows no lag. A dedicated controller causes no other alert.
       - alert: KlammVoterBehind
         expr: |
           max by (namespace, klamm_io_cluster, voter) (klamm_quorum_voter_lag_entries) > 10
@@ -218,7 +221,7 @@ groups:
           description: At 100% the broker rejects produce requests. Consumers can still read.
           runbook_url: docs/runbooks/storage-full.md
 
-      # With six hours behind it: a new broker, or one with a new disk, is filled by the others.
+      # Requires six hours of history, because a new broker or disk fills quickly while it gets its replicas.
       - alert: KlammStorageFillsUp
         expr: |
           klamm:storage_used:ratio > 0.6
@@ -284,7 +287,7 @@ groups:
             failing.
           runbook_url: docs/runbooks/records-damaged.md
 
-      # The controller that had to choose has often just started: then its first sample counts, which is no increase.
+      # The controller that holds the election has often just started. `increase` would miss its first sample.
       - alert: KlammUncleanElection
         expr: |
           sum by (namespace, klamm_io_cluster) (increase(klamm_unclean_leader_elections_total[1h])) > 0
@@ -331,7 +334,6 @@ groups:
           description: At the limit, the broker cannot accept connections or create segments.
           runbook_url: docs/runbooks/open-files.md
 
-      # By kind: what fails is asked seldom, so reads that go well would hide that nothing can be written.
       - alert: KlammReplicationBypassesBucket
         expr: |
           sum by (namespace, klamm_io_cluster) (rate(klamm_replication_bucket_fallback_bytes_total{reason!="quiet"}[5m]))
@@ -345,6 +347,7 @@ groups:
           description: No records are at risk, but that traffic may be charged for.
           runbook_url: docs/runbooks/bucket.md
 
+      # By kind of request, because many successful reads would hide that every upload fails.
       - alert: KlammBucketFails
         expr: |
           max by (namespace, klamm_io_cluster) (
@@ -372,8 +375,8 @@ groups:
           description: If all disks were lost now, a restore would fail or lack records that were uploaded.
           runbook_url: docs/runbooks/bucket.md
 
-      # Late is what its topic's own settings say. A topic that goes there for the first time brings old records along:
-      # then it becomes less from hour to hour.
+      # Overdue is measured against each topic's settings. A newly tiered topic has old records to upload, but its
+      # backlog shrinks.
       - alert: KlammBucketBehind
         expr: |
           max by (namespace, klamm_io_cluster) (klamm_bucket_overdue_seconds) > 2 * 3600
@@ -388,8 +391,8 @@ groups:
             Uploads have stopped or cannot keep up with producers. Segments stay on local disk until they are uploaded.
           runbook_url: docs/runbooks/bucket.md
 
-      # The oldest record that is unread is the same as half an hour ago: each second makes it a second older.
-      # In a queue, that record may wait on purpose while the due ones are done.
+      # The oldest unread record has not changed for half an hour if its age grows by one second per second. In a queue,
+      # that record may wait on purpose while the due ones are done.
       - alert: KlammGroupStalled
         expr: |
           max by (namespace, klamm_io_cluster, group, topic) (klamm_group_lag_seconds{group!="(others)"})
@@ -422,7 +425,7 @@ groups:
             {{ $value | humanizeDuration }} old.
           runbook_url: docs/runbooks/group-behind.md
 
-      # A member that finds its next record gone goes on with another one, and its next commit ends this.
+      # A member whose next record was deleted resets its position, and its next commit ends this alert.
       - alert: KlammGroupMissesRecords
         expr: |
           max by (namespace, klamm_io_cluster, group, topic) (klamm_group_missed_records{group!="(others)"}) > 0

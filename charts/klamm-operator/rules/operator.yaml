@@ -1,9 +1,10 @@
-# What Prometheus alerts on, of the operator and of what it says about resources; used as brokers.yaml is. Of several
-# operators each tells the same of resources, hence `max`. operator_test.yaml says when each alert fires, and when not.
+# Alerting rules for the operator and the conditions of resources, used like brokers.yaml. Every replica of the operator
+# reports the same resources, hence `max`. operator_test.yaml shows when each alert fires.
 groups:
   - name: klamm-operator
     rules:
-      # Of one release: others do not do its work. The chart puts its own namespace and name here.
+      # Selects one Helm release, because another release's operator is no substitute. The chart fills in its own
+      # namespace and name.
       - alert: KlammOperatorMissing
         expr: |
           max by (namespace, app_kubernetes_io_instance) (
@@ -29,7 +30,7 @@ groups:
           description: The operator has restarted it. While it keeps panicking, its work is not done.
           runbook_url: docs/runbooks/task-restarts.md
 
-      # KlammNoController says so sooner, but not of pods that wait for a machine: those have no address to be asked at.
+      # KlammNoController fires sooner, but misses unscheduled pods, which have no address to scrape.
       - alert: KlammClusterDown
         expr: |
           max by (namespace, klamm_io_cluster) (max_over_time(klamm_active_controller[1d])) > 0
@@ -51,8 +52,8 @@ groups:
             The Cluster should be running but is unavailable to clients. See its Ready condition for the cause.
           runbook_url: docs/runbooks/cluster-not-ready.md
 
-      # What was put to sleep, is kept stopped or is being deleted is as its owner wants it. The others serve meanwhile:
-      # whether clients are refused, other alerts say.
+      # A Cluster that is hibernated, fenced or being deleted is in the requested state. Other alerts tell whether
+      # clients are affected.
       - alert: KlammClusterNotReady
         expr: |
           max by (resource) (
@@ -148,7 +149,7 @@ groups:
             No remaining broker can be restarted safely. Those brokers keep running with their previous configuration.
           runbook_url: docs/runbooks/change-stuck.md
 
-      # Brokers that leave give away what they hold first, and terabytes take their time.
+      # A scale-down first moves all replicas off the leaving brokers, which can take a long time.
       - alert: KlammChangeStuck
         expr: max by (resource) (klamm_operator_condition{type="Reconciling"}) > 0
         for: 6h
@@ -175,7 +176,7 @@ groups:
           description: An RBAC permission or a CRD is missing. The affected resources are not reconciled.
           runbook_url: docs/runbooks/operator.md
 
-      # By the limits that the resource itself declares.
+      # Uses the lag limits in the ConsumerGroup's spec.
       - alert: KlammGroupBehind
         expr: |
           max by (resource, reason) (klamm_operator_condition{resource=~"ConsumerGroup .+", type="LagHealthy"}) > 0

@@ -187,7 +187,9 @@ impl Environment {
     /// # Errors
     /// If the image cannot be loaded, or the operator is not ready within a minute.
     pub fn install(&self, image: Option<&Path>) -> Result<()> {
-        if let Some(image) = image.filter(|_| self.is_testbed()) {
+        if self.is_testbed()
+            && let Some(image) = image
+        {
             self.run_testbed(&[
                 "load",
                 image.to_str().context("the archive's path is not UTF-8")?,

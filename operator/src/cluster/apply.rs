@@ -171,7 +171,10 @@ async fn drain(
 /// Returns the warning Event for the restart of a ready node, if it has accepted risks. The result
 /// never blocks the restart, which has already been approved.
 async fn restart_warning(key: &Key, node: &RunningNode, platform: &dyn Platform) -> Option<Event> {
-    let admin = platform.admin(key).ok().filter(|_| node.is_ready())?;
+    if !node.is_ready() {
+        return None;
+    }
+    let admin = platform.admin(key).ok()?;
     let risk = describe_accepted_risk(&admin.restart_check(&[node.id]).await.ok()?)?;
     Some(Event {
         regarding: key.clone(),

@@ -65,7 +65,8 @@ fn deployed<'a>(cluster: &'a Cluster, running: Option<&'a RunningBrokers>) -> Op
     }
 }
 
-/// A bucket that was in use once stays so. That it was unused holds only while no broker runs to use it.
+/// A bucket that was once in use stays in use. A recorded "unused" is trusted only while no broker
+/// responds, because running brokers may have written to the bucket since.
 fn is_in_use(cluster: &Cluster, observed: &Observed, url: &str) -> Option<bool> {
     let report = observed.bucket_report.as_ref().and_then(|it| it.as_ref().ok());
     let has_metadata = report.is_some_and(|it| matches!(it.restore, Restorability::Works { .. }));

@@ -115,11 +115,11 @@ fn storage_limit_steps(observed: &Observed) -> Vec<Step> {
         return Vec::new();
     };
     let limit = |node: &RunningNode| {
-        let limit = node.storage_limit.filter(|_| node.is_broker)?;
+        let limit = node.storage_limit?;
         let current = kafka.quorum.broker(node.id)?.storage_limit?;
         (current != limit).then_some(Step::SetStorageLimit(node.id, limit))
     };
-    running.nodes.iter().filter_map(limit).collect()
+    running.nodes.iter().filter(|node| node.is_broker).filter_map(limit).collect()
 }
 
 /// Returns the changes that make the dynamic configuration match the spec. Settings that are not in
@@ -128,10 +128,10 @@ fn dynamic_config_changes(
     cluster: &Cluster,
     observed: &Observed,
 ) -> BTreeMap<String, Option<String>> {
-    let has_pods = observed.running.as_ref().is_some_and(|it| !it.nodes.is_empty());
-    let Some(KafkaState { dynamic_config: current, .. }) =
-        observed.kafka.as_ref().ok().filter(|_| has_pods)
-    else {
+    if observed.running.as_ref().is_none_or(|it| it.nodes.is_empty()) {
+        return BTreeMap::new();
+    }
+    let Ok(KafkaState { dynamic_config: current, .. }) = &observed.kafka else {
         return BTreeMap::new();
     };
     let declared = render::dynamic_config(cluster);

@@ -50,7 +50,8 @@ pub(super) fn recreate_stopped(observed: &Observed) -> Option<NextSteps> {
             && !node.is_terminating()
             && !node.is_losing_volume()
     };
-    // While a pod with the new spec is not ready, a broker that crashes has better chances in its old pod.
+    // While a pod with the new spec is not ready, that spec may be at fault. A broker that has just
+    // crashed then stays in its old pod, which restarts it.
     let is_halted =
         nodes.iter().any(|node| !node.is_outdated && !node.is_ready() && !node.is_fenced);
     let node = nodes
@@ -92,8 +93,8 @@ pub(super) fn next_steps(observed: &Observed) -> NextSteps {
     let Some(next) = next else { return NextSteps::default() };
     // If a recreated pod does not come back, the next ones probably would not either.
     let not_rejoined = |node: &&RunningNode| !node.is_outdated && !has_rejoined(node, quorum);
-    if let Some(not_rejoined) =
-        nodes.iter().find(not_rejoined).filter(|_| next.is_ready() || next.is_restarting_in_place())
+    if (next.is_ready() || next.is_restarting_in_place())
+        && let Some(not_rejoined) = nodes.iter().find(not_rejoined)
     {
         let steps = vec![Step::CheckRestart(next.id)];
         let id = not_rejoined.id;

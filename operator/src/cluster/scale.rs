@@ -54,7 +54,9 @@ pub(super) fn next_steps(cluster: &Cluster, observed: &Observed) -> Result<NextS
         check_scale_down(&leaving, &new_voters, running, kafka)?;
         let is_registered = |id: &i32| quorum.broker(*id).is_some();
         let unregistered = running.node_ids(|node| !node.is_leaving).find(|id| !is_registered(id));
-        if let Some(unregistered) = unregistered.filter(|_| leaving.iter().any(is_registered)) {
+        if leaving.iter().any(is_registered)
+            && let Some(unregistered) = unregistered
+        {
             // Replicas move to the remaining brokers, so draining before all have joined could
             // reduce replica counts.
             return Ok(NextSteps::new(

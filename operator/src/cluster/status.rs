@@ -220,7 +220,7 @@ fn broker_states(cluster: &Cluster, observed: &Observed, ready_ids: &[i32]) -> V
                 && observed.description.is_ok()
                 && !ready_ids.contains(&node.id)
             {
-                // The other brokers miss it long before Kubernetes notices that its node is dead.
+                // The controller fences a broker long before Kubernetes notices that its node is dead.
                 BrokerState::Down
             } else {
                 state(&node.id)
@@ -453,7 +453,7 @@ fn set_conditions(
     let cause = || (reason, message.to_owned());
     // `Ready` is about the brokers, but Helm and GitOps tools must also wait for the console.
     let in_progress =
-        reconciling.then(cause).or(unready_console.filter(|_| reason == R::Available));
+        if reason == R::Available { unready_console } else { reconciling.then(cause) };
     set_or_clear(status, cluster, RECONCILING, in_progress, now);
     set_or_clear(status, cluster, STALLED, stalled.then(cause), now);
 }

@@ -59,7 +59,10 @@ pub(crate) fn topics(connect: &Connect, resources: &Resources) -> Vec<Resource> 
         let namespace = generated.key().namespace;
         let mut declared = resources.declaring(&generated.cluster_key(), Kind::Topic, &name);
         let own = declared.find(|it| generator(it).is_none() && it.key().namespace == namespace);
-        own.filter(|_| resources.get(&generated.key()).is_none()).cloned().unwrap_or(generated)
+        match own {
+            Some(own) if resources.get(&generated.key()).is_none() => own.clone(),
+            Some(_) | None => generated,
+        }
     };
     [("configs", names.configs, 1), ("offsets", names.offsets, 3), ("status", names.status, 3)]
         .map(topic)
@@ -106,7 +109,7 @@ fn sink_group_of(rule: &AclRule) -> Option<String> {
     let is_for_sink = rule.resource == AclResource::Group
         && !(rule.prefix || rule.deny || rule.host.is_some())
         && rule.operations == [AclOperation::Read, AclOperation::Delete];
-    rule.name.clone().filter(|_| is_for_sink)
+    if is_for_sink { rule.name.clone() } else { None }
 }
 
 pub(crate) fn user_key(connect: &Connect) -> Key {

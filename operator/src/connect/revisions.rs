@@ -107,7 +107,7 @@ pub(crate) async fn publish(
     if state.exactly_once != ExactlyOnce::Preparing {
         state.exactly_once_origin = Some(state.exactly_once);
     }
-    // With one worker or none, two values never meet.
+    // The intermediate step is needed only if workers with the old and the new value could run together.
     state.exactly_once = if workers.count <= 1 && connect.spec.replicas <= 1 {
         target
     } else {

@@ -190,7 +190,7 @@ impl StartGuard<'_> {
         let mut moving = Vec::new();
         for (name, connector) in self.stored().await?.0 {
             let may_run = !connector.is_idle && connector.config.is_some();
-            let mut needed = connector.configs().find_map(used_in).filter(|_| may_run);
+            let mut needed = if may_run { connector.configs().find_map(used_in) } else { None };
             if let Some(declared) = self.declared(&key, &name) {
                 moving.extend(needed.map(|_| name.clone()));
                 needed = used_in(&declared.spec.config);

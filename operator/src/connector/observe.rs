@@ -217,7 +217,8 @@ impl<'a> Context<'a> {
             &spec.auto_restart.clone().unwrap_or_default(),
             self.now,
         );
-        self.set_failure(failure.filter(|_| spec.state == DesiredConnectorState::Running));
+        let should_run = spec.state == DesiredConnectorState::Running;
+        self.set_failure(if should_run { failure } else { None });
         self.status.failure.as_ref().is_some_and(|failure| {
             // The new rights may be for another connector, so this attempt counts as any other does.
             let may_be_allowed = has_new_rights && status::is_denial(&failure.cause);
@@ -429,7 +430,8 @@ impl<'a> Context<'a> {
     ) -> Result<Goal, Problem> {
         let is_requested =
             self.connector.spec.deletion_policy == ConnectorDeletionPolicy::DeleteOffsets;
-        let retention = match existing.filter(|_| is_requested) {
+        let retention = match existing {
+            _ if !is_requested => None,
             Some(_) if self.cluster.spec.deletion_protection => {
                 Some("the Cluster has deletionProtection".to_owned())
             }

@@ -240,7 +240,7 @@ impl Context<'_> {
     fn query(&self, type_: ConnectorType, running: &Data, cause: &str) -> Result<Query, String> {
         // Only the workers can read the offsets of a sink that reads another cluster.
         let is_local = self.uses_own_cluster(type_);
-        let group = group::in_effect(running, self.name(), type_).filter(|_| is_local);
+        let group = if is_local { group::in_effect(running, self.name(), type_) } else { None };
         let cause = if is_local { cause } else { "" };
         if group.as_ref().is_some_and(|group| !self.scope().covers(group)) {
             return Err("the namespace has no grant for the sink's group".to_owned());
@@ -273,13 +273,11 @@ impl Context<'_> {
                 .map(str::to_owned)
                 .collect(),
             producer_id: running.get("producer.override.client.id").cloned(),
-            shared_producer_id: self
-                .connect
-                .spec
-                .config
-                .get("producer.client.id")
-                .filter(|_| type_ == ConnectorType::Source)
-                .cloned(),
+            shared_producer_id: if type_ == ConnectorType::Source {
+                self.connect.spec.config.get("producer.client.id").cloned()
+            } else {
+                None
+            },
             has_namesake,
             first_ends: Rc::clone(&self.memory.reader.first_ends),
         })

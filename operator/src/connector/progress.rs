@@ -62,11 +62,11 @@ impl Tracker {
             },
         });
         let mut progress = ConnectorProgress {
-            lag: offsets
-                .iter()
-                .map(|entry| entry.lag)
-                .sum::<Option<i64>>()
-                .filter(|_| !offsets.is_empty()),
+            lag: if offsets.is_empty() {
+                None
+            } else {
+                offsets.iter().map(|entry| entry.lag).sum()
+            },
             partitions: i32::try_from(offsets.len()).unwrap_or(i32::MAX),
             offsets: shown.collect(),
             unchanged_since: None,
@@ -135,7 +135,7 @@ impl Tracker {
             };
             let is_unchanged =
                 stored.offsets == current.offsets || stored.offsets.iter().any(is_same);
-            stored.unchanged_since.as_deref().and_then(parse_rfc3339).filter(|_| is_unchanged)
+            if is_unchanged { parse_rfc3339(stored.unchanged_since.as_deref()?) } else { None }
         };
         let mut waits = BTreeMap::new();
         for (partition, offset) in expected {

@@ -186,7 +186,10 @@ fn plan_apply(group: &ConsumerGroup, reset: &Reset, fence: bool, changes: Offset
 
 fn plan_deletion(group: &ConsumerGroup, observed: &Observed) -> Plan {
     let is_deleted = group.spec.deletion_policy == GroupDeletionPolicy::DeleteGroup;
-    let unset = observed.queue.as_ref().filter(|_| is_deleted).and_then(|it| it.configure(None));
+    let unset = match &observed.queue {
+        Some(queue) if is_deleted => queue.configure(None),
+        Some(_) | None => None,
+    };
     let release = |queue_steps: Option<Step>| Plan {
         steps: queue_steps.into_iter().chain(unset).chain([Step::RemoveFinalizer]).collect(),
         ..Plan::default()

@@ -78,7 +78,7 @@ fn set_stats(
     let (mut lag, topics) = summarize_lag(&observed.positions, old.lag.as_ref().map(|it| it.total));
     // This is queried only when the status is written ([`super::oldest_unread_timestamp`]).
     let before = old.lag.as_ref().and_then(|it| it.behind_since.clone());
-    lag.behind_since = before.filter(|_| lag.total > 0);
+    lag.behind_since = if lag.total > 0 { before } else { None };
     lag.progressed_at = (progressed_ms > 0).then(|| rfc3339(progressed_ms));
     status.lag = (!observed.positions.is_empty()).then_some(lag);
     status.topics = topics;

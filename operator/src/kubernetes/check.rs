@@ -45,7 +45,9 @@ async fn run_check(world: &World, options: &Options) -> Result<String, String> {
         waited += RETRY_PERIOD;
         let lease = get().await?;
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.clone());
-        if let Some(holder) = holder.filter(|_| version(&lease) != version(&first)) {
+        if version(&lease) != version(&first)
+            && let Some(holder) = holder
+        {
             return Ok(format!("{holder} is the leader"));
         }
     }

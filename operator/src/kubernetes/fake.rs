@@ -161,7 +161,9 @@ impl Store {
             keep_foreign_items(&mut object, old, &last_applied);
         }
         let image = object.pointer_mut("/spec/template/spec/containers/0/image");
-        if let Some(Value::String(image)) = image.filter(|_| self.mirrors_images) {
+        if self.mirrors_images
+            && let Some(Value::String(image)) = image
+        {
             *image = format!("mirror/{image}");
         }
         self.store(path, object)

@@ -130,7 +130,10 @@ impl Kubernetes {
     fn on_deleted(&self, kind: WatchedKind, object: &DynamicObject) {
         let is_forced = kind == WatchedKind::Pod
             && objects::parse::<Pod>(object).is_ok_and(|pod| pod.is_broker_running());
-        let Some(regarding) = object.owning_cluster().filter(|_| is_forced) else { return };
+        if !is_forced {
+            return;
+        }
+        let Some(regarding) = object.owning_cluster() else { return };
         let resources = self.resources();
         let cluster = resources.cluster(&regarding);
         if cluster.is_none_or(|it| it.metadata.deletion_timestamp.is_some()) {
@@ -153,7 +156,11 @@ impl Kubernetes {
     fn on_applied(&self, kind: WatchedKind, object: DynamicObject, triggers: &watch::Triggers) {
         let (namespace, name) = cache::namespaced_name(&object);
         let pod = || {
-            self.cache.borrow().get::<Pod>(&namespace, &name).filter(|_| kind == WatchedKind::Pod)
+            if kind == WatchedKind::Pod {
+                self.cache.borrow().get::<Pod>(&namespace, &name)
+            } else {
+                None
+            }
         };
         let before = pod();
         triggers.add(self.cache.borrow_mut().on_applied(kind, object));

@@ -241,7 +241,8 @@ pub(super) fn normalize(watched: WatchedKind, mut object: DynamicObject) -> Dyna
     object.types = Some(TypeMeta { api_version, kind });
     // Anyone can put large data into a ConfigMap with the operator's label. The operator writes
     // and reads only `data`.
-    if let Some(fields) = object.data.as_object_mut().filter(|_| watched == WatchedKind::ConfigMap)
+    if watched == WatchedKind::ConfigMap
+        && let Some(fields) = object.data.as_object_mut()
     {
         fields.remove("binaryData");
     }

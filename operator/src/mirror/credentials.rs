@@ -86,18 +86,12 @@ pub(crate) async fn publish(
     mirror: &Mirror,
     cluster: &Cluster,
 ) -> Result<(), PlatformError> {
-    let source = mirror
-        .spec
-        .source
-        .secret_name
-        .as_ref()
-        .filter(|_| mirror.metadata.deletion_timestamp.is_none());
-    let text = match source {
-        Some(name) => {
+    let text = match &mirror.spec.source.secret_name {
+        Some(name) if mirror.metadata.deletion_timestamp.is_none() => {
             let namespace = key(Kind::Mirror, &mirror.metadata).namespace;
             Some(properties(mirror, &*read_referenced(platform, &namespace, name).await?)?)
         }
-        None => None,
+        Some(_) | None => None,
     };
     let (cluster_key, file) =
         (key(Kind::Cluster, &cluster.metadata), format!("{}.properties", plan::name(mirror)));

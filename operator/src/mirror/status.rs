@@ -18,8 +18,11 @@ pub(crate) fn update(status: &mut MirrorStatus, mirror: &DescribedMirror) -> Pro
     status.topics = Some(mirror.topic_count);
     status.partitions = Some(mirror.partition_count);
     status.stopped_partitions = Some(mirror.stopped_partitions).filter(|it| *it > 0);
-    status.aborted_transactions =
-        i32::try_from(mirror.aborted.len()).ok().filter(|_| state == Some(MirrorState::FailedOver));
+    status.aborted_transactions = if state == Some(MirrorState::FailedOver) {
+        i32::try_from(mirror.aborted.len()).ok()
+    } else {
+        None
+    };
     let is_caught_up = mirror.lag_records == 0 && mirror.lag_ms < IDLE_LAG_MS;
     status.lag = (mirror.lag_records >= 0).then(|| MirrorLag {
         records: mirror.lag_records,

@@ -202,7 +202,7 @@ async fn forget_deleted_objects(
                 previous_owner: None,
                 may_adopt: true,
             }),
-            // The others would wait as long.
+            // Each further lookup would run into the same timeout.
             Err(AdminError::Unreachable(_)) => break,
             Ok(true) | Err(_) => {}
         }

@@ -109,10 +109,13 @@ impl<'a> Declarations<'a> {
         self.claimants(object).into_iter().min_by_key(|it| claim::rank(it))
     }
 
-    /// Returns an object's owner with the status that it has lost, if it has. Whether it is still permitted is judged
-    /// afterwards, so that a User that is not gets revoked.
+    /// Returns an object's owner with its status restored, if it has lost it. Its permission is checked only
+    /// afterwards, because a User that has lost its permission needs its status to be revoked.
     pub(super) fn restored(&self, object: &Object, recorded: &Ownership) -> Option<Resource> {
-        let kept = recorded.memory.as_deref().filter(|_| !recorded.is_orphaned)?;
+        if recorded.is_orphaned {
+            return None;
+        }
+        let kept = recorded.memory.as_deref()?;
         let claimants = self.claimants(object);
         if claimants.iter().any(|it| claim::is_held(it)) {
             return None;
@@ -141,11 +144,11 @@ impl<'a> Declarations<'a> {
         let owning_pipeline =
             pipelines.iter().copied().find(|it| recorded_owner == Some(&owner(&it.key())));
         // A Connect's topics always have Topics. A group without a ConsumerGroup belongs to its pipeline.
-        let first_pipeline = pipelines
-            .iter()
-            .copied()
-            .filter(|_| object.kind == ObjectKind::Group)
-            .min_by_key(|it| claim::rank(it));
+        let first_pipeline = if object.kind == ObjectKind::Group {
+            pipelines.iter().copied().min_by_key(|it| claim::rank(it))
+        } else {
+            None
+        };
         let holder = self.holder(object).or(owning_pipeline).or(first_pipeline);
         let mut ownership = holder.map(|it| self.ownership(it, pipelines));
         // A successor may never adopt the object, so the former protection lasts until it has.

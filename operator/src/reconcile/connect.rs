@@ -36,7 +36,8 @@ struct Context<'a> {
     redactor: Redactor,
 }
 
-/// Returns why workers that have not started must not join their group. Without brokers, they wait for their topics.
+/// Returns why workers that have not started must not join their group. If no broker can be contacted,
+/// there is no refusal: the workers do not start until their topics are ready.
 async fn group_refusal(platform: &dyn Platform, connect: &Connect) -> Option<Problem> {
     use ::client::admin::protection::{Change, Object, ObjectKind};
     if connect.status.as_ref().is_some_and(|it| it.replicas > 0) {

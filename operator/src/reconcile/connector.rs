@@ -129,8 +129,8 @@ async fn run(
     let cluster = resources.cluster(&cluster_key);
     let has_ready_worker = !workers.ready.is_empty();
     let (Some(cluster), true) = (cluster, has_ready_worker) else {
-        // Without a Cluster there are no configurations, and workers that never ran have none of this resource's.
-        // A re-created Connect has those of its predecessor.
+        // A deletion needs a worker only if the Cluster may store this connector. It cannot if the workers
+        // never ran. The connector's own status counts too, because its Connect may have been re-created.
         let has_run = status.type_.is_some()
             || connect.status.as_ref().is_some_and(|it| !it.plugins.is_empty());
         if is_deleted

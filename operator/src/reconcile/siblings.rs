@@ -46,7 +46,7 @@ impl SiblingWait {
             } else {
                 Duration::ZERO
             },
-            since: self.since.filter(|_| self.is_waiting),
+            since: if self.is_waiting { self.since } else { None },
             stored_status: self.is_waiting.then(|| resource.status_json()),
             is_waiting: false,
         };

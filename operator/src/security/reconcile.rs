@@ -122,7 +122,9 @@ impl<'a> Pass<'a> {
         self.outcome.status.cluster_ca = Some(cluster_ca.state.status());
         self.outcome.status.client_ca = Some(client_ca.state.status());
         // Broker reports are only meaningful once the Secret holds the current content.
-        if let Some(written) = secret.stored.as_ref().filter(|_| stored.as_ref() == Some(&tls)) {
+        if stored.as_ref() == Some(&tls)
+            && let Some(written) = &secret.stored
+        {
             self.platform.refresh_mounts(self.cluster, &written.version).await?;
             self.replace_cas(&mut cluster_ca, &mut client_ca, &tls).await?;
         } else if cas.iter().any(|ca| ca.phase() != AuthorityPhase::Stable) {

@@ -75,8 +75,9 @@ impl<'a> Budget<'a> {
             if other.metadata.name == topic.metadata.name {
                 return self.grow(used, other, current, returning).map(drop);
             }
-            let result = self.grow(used, other, current, None);
-            if let Some(grown) = result.ok().filter(|_| !other.spec.paused) {
+            if !other.spec.paused
+                && let Ok(grown) = self.grow(used, other, current, None)
+            {
                 used = grown;
             }
         }

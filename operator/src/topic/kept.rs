@@ -14,6 +14,8 @@ use crate::kafka::topics::{self, TopicSize};
 use crate::kafka::{AdminError, TopicDescription};
 use crate::now::{Now, rfc3339};
 
+const UNLIMITED_RETENTION_MS: i64 = -1;
+
 /// The most recently deleted topic of a name that has records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptTopic {
@@ -43,7 +45,7 @@ pub(super) async fn observe(
     let deleted = admin.deleted_topics().await?.topics;
     let named = deleted.iter().rev().filter(|it| *it.name == *name && !it.is_undeleted);
     for candidate in named.filter(|it| is_own(topic, it)) {
-        let preview = admin.preview_undelete(candidate, -1).await?;
+        let preview = admin.preview_undelete(candidate, UNLIMITED_RETENTION_MS).await?;
         if preview.records > 0 || preview.offline_partitions > 0 {
             let can_return = match current {
                 Some(current) => is_unused(&name, current, admin).await?,

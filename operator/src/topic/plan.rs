@@ -88,7 +88,10 @@ pub(super) fn upcoming_creation(topic: &Topic, observed: &Observed) -> Option<Ne
         && recorded_id(topic).is_none()
         && !topic.spec.paused
         && plan(topic, observed) == Plan::default();
-    let config = settings(&topic.spec).ok().filter(|_| is_upcoming)?;
+    if !is_upcoming {
+        return None;
+    }
+    let config = settings(&topic.spec).ok()?;
     Some(new_topic(topic, config))
 }
 

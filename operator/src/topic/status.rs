@@ -41,8 +41,10 @@ pub fn status(
     });
     // The recorded id lets a deletion delete the topic, so a resource that failed to adopt one must not get it.
     let is_managed = old.topic_id.is_some() || rejection.is_none() || has_created(outcome);
-    if let Some(description) =
-        observed.topic.as_ref().filter(|_| is_owned && is_managed && !topic.spec.paused)
+    if is_owned
+        && is_managed
+        && !topic.spec.paused
+        && let Some(description) = &observed.topic
     {
         status.topic_id = Some(description.id.clone());
         status.cluster_id = cluster_id.cloned();

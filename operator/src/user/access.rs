@@ -123,10 +123,9 @@ fn is_permitted(acl: &Acl, grant: &NamespaceGrant) -> bool {
         && is_topic
         && matches!(acl.operation, Create | Alter | AlterConfigs);
     // Kafka Connect derives this transactional id from its group, and it cannot be configured.
-    let connect_group = acl
-        .name
-        .strip_prefix("connect-cluster-")
-        .filter(|_| acl.resource == AclResource::TransactionalId && !acl.is_prefix);
+    let is_transactional_id = acl.resource == AclResource::TransactionalId && !acl.is_prefix;
+    let connect_group =
+        if is_transactional_id { acl.name.strip_prefix("connect-cluster-") } else { None };
     acl.is_denied
         || connect_group.is_some_and(|group| grant.covers(group, false, false))
         || (acl.resource != AclResource::Cluster

@@ -221,9 +221,12 @@ impl Credentials<'_> {
             }
         };
         let required = cluster.spec.registry_listener().and_then(|it| it.authentication_type());
-        let registry_url = cluster.spec.registry_url(&self.platform.registry_address(&key));
-        let registry_url = registry_url
-            .filter(|_| required.is_none() || required == listener.authentication_type());
+        let can_log_in = required.is_none() || required == listener.authentication_type();
+        let registry_url = if can_log_in {
+            cluster.spec.registry_url(&self.platform.registry_address(&key))
+        } else {
+            None
+        };
         Ok(Endpoint {
             bootstrap: address.bootstrap.clone(),
             protocol: listener.security_protocol(),

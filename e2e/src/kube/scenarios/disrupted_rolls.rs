@@ -127,7 +127,10 @@ fn begin_roll(ctx: &TestContext<'_>, roll: usize) -> Result<(Vec<(String, String
         let current = ctx.pod_uids("demo")?;
         let (old, replaced): (Vec<_>, Vec<_>) =
             before.iter().partition(|pod| current.contains(pod));
-        Ok(old.get(roll % 2).filter(|_| !replaced.is_empty()).map(|(name, _)| name.clone()))
+        if replaced.is_empty() {
+            return Ok(None);
+        }
+        Ok(old.get(roll % 2).map(|(name, _)| name.clone()))
     })?;
     Ok((before, other))
 }

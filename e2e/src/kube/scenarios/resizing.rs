@@ -322,8 +322,9 @@ fn reuse_retained_volume(ctx: &mut TestContext<'_>) -> Result<()> {
 
 /// Returns the IDs of the quorum's voters.
 pub(super) fn voters(ctx: &TestContext<'_>) -> Result<Vec<i64>> {
-    let voter = |it: &Value| it["id"].as_i64().filter(|_| it["voter"] == true);
-    Ok(brokers(ctx)?.iter().filter_map(voter).collect())
+    let brokers = brokers(ctx)?;
+    let voters = brokers.iter().filter(|it| it["voter"] == true);
+    Ok(voters.filter_map(|it| it["id"].as_i64()).collect())
 }
 
 fn grow_into_production(ctx: &mut TestContext<'_>) -> Result<()> {

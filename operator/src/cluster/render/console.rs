@@ -191,7 +191,9 @@ fn pod_template(ctx: &RenderContext<'_>, console: &Console, listener: &Listener)
     };
     // The console reads the CAs when it starts, so new ones replace its pods.
     let mut hash = fnv::Fnv::default();
-    if let Some(tls) = ctx.inputs.tls.as_ref().filter(|_| listener.tls) {
+    if listener.tls
+        && let Some(tls) = &ctx.inputs.tls
+    {
         hash.write(tls.trusted_cluster_cas().as_bytes());
     }
     let annotations = labels([(SETTINGS_ANNOTATION, &hash.to_string())]);

@@ -69,7 +69,9 @@ fn connection_data(ctx: &RenderContext<'_>, listeners: &[Listener]) -> BTreeMap<
     data.extend(
         ctx.cluster.spec.registry_url(&registry).map(|it| ("schema.registry.url".to_owned(), it)),
     );
-    if let Some(tls) = ctx.inputs.tls.as_ref().filter(|_| listeners.iter().any(|it| it.tls)) {
+    if listeners.iter().any(|it| it.tls)
+        && let Some(tls) = &ctx.inputs.tls
+    {
         data.insert("ca.crt".to_owned(), tls.public_bundle.clone());
     }
     if let Some(rack) = &ctx.cluster.spec.rack {

@@ -63,8 +63,8 @@ fn stateful_set(ctx: &RenderContext<'_>, name: &str, nodes: &[&Node]) -> Dynamic
     let metadata =
         ObjectMeta { annotations: Some(annotations(ctx, pool, count)), ..ctx.metadata(name) };
     let mut set = manifest(&StatefulSet { metadata, spec: Some(spec), status: None });
-    if let Some(existing) =
-        ctx.inputs.claim_templates.get(name).filter(|_| !cluster.storage.ephemeral)
+    if !cluster.storage.ephemeral
+        && let Some(existing) = ctx.inputs.claim_templates.get(name)
     {
         set.data["spec"]["volumeClaimTemplates"] = existing.clone();
     }

@@ -206,8 +206,10 @@ fn pods_with_stale_config(desired: &DynamicObject, cache: &Cache) -> Vec<Rc<Pod>
         let address = find_line(before, "advertised.listeners=")?;
         let is_stale = find_line(file, "advertised.listeners=") != Some(address)
             || (find_line(file, FENCED).is_some() && find_line(before, FENCED).is_none());
-        cache
-            .get::<Pod>(desired.namespace(), name.strip_suffix(".properties").filter(|_| is_stale)?)
+        if !is_stale {
+            return None;
+        }
+        cache.get::<Pod>(desired.namespace(), name.strip_suffix(".properties")?)
     };
     let pods = files.data.iter().flatten().filter_map(pod);
     pods.filter(|pod| pod.annotation(render::RESTART_ANNOTATION).is_none()).collect()
@@ -223,9 +225,12 @@ fn drift_warning(
     let was_edited = desired.kind() == "NetworkPolicy"
         && desired.rendered_hash() == live.rendered_hash()
         && live.metadata.resource_version.as_deref() != version;
+    if !was_edited {
+        return None;
+    }
     let hint = "use networkPolicyPeers in a listener, or spec.networkPolicy";
     Some(Event {
-        regarding: desired.owning_cluster().filter(|_| was_edited)?,
+        regarding: desired.owning_cluster()?,
         is_warning: true,
         reason: ClusterReason::DriftCorrected.as_str().to_owned(),
         message: format!("reverted a manual change to {}; hint: {hint}", desired.log_name()),

@@ -87,9 +87,11 @@ impl Kubernetes {
         let obsolete = apply::obsolete_objects(cluster, &rendered, &cache);
         let unmarked = volumes::claims_without_formed_label(cluster, &cache);
         let effective = effective_cluster(cluster, &cache);
-        let blocked = pending_addresses(&rendered)
-            .filter(|_| !rendered.is_complete)
-            .map(|it| it + "; changes to the brokers wait for it");
+        let blocked = if rendered.is_complete {
+            None
+        } else {
+            pending_addresses(&rendered).map(|it| it + "; changes to the brokers wait for it")
+        };
         let wait_reason = self.render_inputs(cluster).blocked.or(blocked);
         let rejected = out_of_sync
             .iter()

@@ -61,7 +61,8 @@ impl Kubernetes {
             is_openshift: self.is_openshift.get(),
         };
         let template = render::pod_template(&connect, &inputs);
-        let partition = template.hash().filter(|_| !revision.files.is_empty()).map(|hash| {
+        // The template of a revision without files of its own has no hash, and gets no partition.
+        let partition = template.hash().map(|hash| {
             let (pods, now_ms) = (self.worker_pods(&connect), self.world.clock.wall_ms());
             roll::partition(hash, connect.spec.replicas, live.as_deref(), &pods, now_ms)
         });

@@ -22,7 +22,9 @@ const CRASH_LOOP: &str = "CrashLoopBackOff";
 /// Returns the reason why a pod is failing, with its severity.
 pub(in crate::kubernetes) fn failure(pod: &Pod) -> Option<(u8, BrokerFailure)> {
     let name = pod.name();
-    if let Some(node) = pod.node_name().filter(|_| pod.is_on_unready_node()) {
+    if pod.is_on_unready_node()
+        && let Some(node) = pod.node_name()
+    {
         let hint = "see docs/operations/node-failure.md";
         let message = format!("{name}: its node {node} is not ready; hint: {hint}");
         return Some((2, BrokerFailure::Down(message)));
@@ -34,7 +36,9 @@ pub(in crate::kubernetes) fn failure(pod: &Pod) -> Option<(u8, BrokerFailure)> {
         }
         // This does not wait for a crash loop, and lasts through the attempts to start.
         let log = broker.latest_exit().and_then(|it| it.message.as_deref());
-        if let Some(error) = log.and_then(super::exit::copied_disk).filter(|_| !pod.is_ready()) {
+        if !pod.is_ready()
+            && let Some(error) = log.and_then(super::exit::copied_disk)
+        {
             return Some((5, BrokerFailure::Down(format!("{name}: {error}"))));
         }
         if reason == CRASH_LOOP {

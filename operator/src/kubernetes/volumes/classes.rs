@@ -44,9 +44,11 @@ impl Kubernetes {
     ) -> Result<(), PlatformError> {
         let template = set.claim_template().expect("an outdated set has a claim template");
         let target = declared_class(cluster, template);
-        let stays = match template.class().filter(|_| target.is_none()) {
-            Some(former) => matches!(self.read_class(former).await?, ClassLookup::Default),
-            None => false,
+        let stays = match template.class() {
+            Some(former) if target.is_none() => {
+                matches!(self.read_class(former).await?, ClassLookup::Default)
+            }
+            Some(_) | None => false,
         };
         let mut claims = self.cache.borrow().claims(cluster);
         claims.retain(|claim| {
@@ -188,7 +190,10 @@ pub(in crate::kubernetes) fn difference(
             );
             return Some((ClusterReason::OtherStorageClass, message));
         }
-        let requested = claim.requested_size().filter(|_| is_oversized(cluster, claim))?.0;
+        if !is_oversized(cluster, claim) {
+ return None;
+ }
+        let requested = claim.requested_size()?.0;
         let message = format!(
             "storage.size is {}, but the claim {name} requests {requested}, and volumes cannot shrink; \
              hint: set storage.size to {requested}, or replace the volume with `kubectl klamm replace`",
