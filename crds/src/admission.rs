@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use crate::rules::{HasRules, Predicate};
+use crate::rules::HasRules;
 use crate::{Cluster, GROUP, Kind, Topic};
 
 /// The longest name of a Cluster, from which DNS labels are derived.
@@ -66,10 +66,11 @@ fn policy<T: HasRules>(mut validations: Vec<Value>) -> [Value; 2] {
          type(self.config[key]) != list && type(self.config[key]) != map)",
         "spec.config: values must be strings, numbers or booleans",
     ));
-    for rule in T::rules().iter().filter(|rule| rule.needs_policy()) {
-        let cel = match rule.predicate {
-            Predicate::Always(_) => rule.cel.to_owned(),
-            Predicate::OnUpdate(_) => format!("oldObject == null || ({})", rule.cel),
+    for rule in T::RULES.iter().filter(|rule| rule.needs_policy()) {
+        let cel = if rule.is_for_updates() {
+            format!("oldObject == null || ({})", rule.cel)
+        } else {
+            rule.cel.to_owned()
         };
         validations.push(validation(&cel, &format!("spec{}: {}", rule.field, rule.message)));
     }

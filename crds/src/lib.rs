@@ -2,8 +2,8 @@
 //!
 //! The same structs generate the CRD YAML (`manifests/crds`), are read by the operator, and are
 //! parsed from files by `klamm up`. Outside Kubernetes, this crate performs the API server's
-//! checks: [`parse()`] validates against the generated schema, and [`validate`] evaluates the Rust
-//! equivalents of the CRD's CEL rules.
+//! checks: [`parse()`] validates against the generated schema, and [`validate`] evaluates the CRD's
+//! CEL rules.
 //!
 //! | Module | Contents |
 //! | --- | --- |
@@ -14,7 +14,7 @@
 //! | [`tiering`] | Tiered storage and local retention |
 //! | [`conditions`] | Standard status conditions, shared by all kinds |
 //! | [`quantity`], [`duration`] | Sizes and durations, such as `10Gi` and `1h30m` |
-//! | [`rules`] | Cross-field rules, each in CEL and in Rust |
+//! | [`rules`] | Cross-field rules, in CEL |
 //! | [`scalar`], [`admission`] | Values of several types, and the admission policies that check them |
 //! | [`schema`] | Structural validation: types, bounds, patterns and unknown fields |
 //! | [`parse`](mod@parse) | Parsing YAML into resources, with file, line, column and hint in errors |

@@ -203,7 +203,7 @@ fn parse_kind(value: &Value) -> Result<Kind, FieldError> {
     })
 }
 
-pub(crate) fn parse_typed<T>(schema: &Value, value: &Value) -> Result<T, Vec<FieldError>>
+pub(crate) fn parse_typed<T>(value: &Value) -> Result<T, Vec<FieldError>>
 where
     T: HasRules + DeserializeOwned,
 {
@@ -213,7 +213,7 @@ where
     if let Some(object) = value.as_object_mut() {
         object.remove("status");
     }
-    errors.extend(schema::check(schema, &value));
+    errors.extend(schema::check(T::schema(), &value));
     if !errors.is_empty() {
         return Err(errors);
     }

@@ -109,8 +109,8 @@ fn write_conditions(page: &mut String) {
 }
 
 pub(crate) fn format_rules<T: crate::rules::HasRules>() -> String {
-    let rules = T::rules().iter().map(|rule| (rule.field, rule.message));
-    let transitions = T::transitions().iter().map(|rule| (rule.field, rule.message));
+    let rules = T::RULES.iter().map(|rule| (rule.field, rule.message));
+    let transitions = T::TRANSITIONS.iter().map(|rule| (rule.field, rule.message));
     let mut lines: Vec<String> = transitions
         .chain(rules)
         .map(|(field, message)| format!("- `spec{field}` {message}\n"))

@@ -56,8 +56,8 @@ impl Case {
 
 /// Returns the expression, field and message of each of a kind's rules and transitions.
 fn all_rules<T: HasRules>() -> impl Iterator<Item = [&'static str; 3]> {
-    let transitions = T::transitions().iter().map(|it| [it.cel, it.field, it.message]);
-    T::rules().iter().map(|it| [it.cel, it.field, it.message]).chain(transitions)
+    let transitions = T::TRANSITIONS.iter().map(|it| [it.cel, it.field, it.message]);
+    T::RULES.iter().map(|it| [it.cel, it.field, it.message]).chain(transitions)
 }
 
 /// Rewrites a policy's rule for the evaluator of CRDs, which sees no namespace and escapes that word.
@@ -73,10 +73,10 @@ fn with_policy_rules<T: HasRules>() -> Value {
         rules.push(json!({ "rule": as_crd_rule(rule), "message": message }));
         to["x-kubernetes-validations"] = rules.into();
     };
-    for rule in T::rules().iter().filter(|it| it.needs_policy()) {
+    for rule in T::RULES.iter().filter(|it| it.needs_policy()) {
         add(&mut schema["properties"]["spec"], rule.cel, rule.message);
     }
-    for rule in T::transitions().iter().filter(|it| it.needs_policy()) {
+    for rule in T::TRANSITIONS.iter().filter(|it| it.needs_policy()) {
         add(&mut schema, rule.cel, rule.message);
     }
     schema
@@ -234,7 +234,7 @@ fn no_rule_exceeds_the_cel_cost_budget() {
 fn check_costs<T: HasRules>() {
     let schema = kube_cel::compile_schema(&schema::for_kind::<T>()["properties"]["spec"]);
     assert!(!schema.has_errors(), "{:?}", schema.compilation_errors());
-    for rule in T::rules().iter().filter(|rule| !rule.needs_policy()) {
+    for rule in T::RULES.iter().filter(|rule| !rule.needs_policy()) {
         let warnings = kube_cel::estimate_rule_cost(rule.cel, &schema);
         assert!(warnings.is_empty(), "{warnings:?}");
     }

@@ -251,7 +251,7 @@ fn check_schema(schema: &Value, path: &str) {
 
 #[test]
 fn cel_rules_list_exactly_the_managed_and_bucket_settings() {
-    let rules = <crds::Cluster as crds::rules::HasRules>::rules().iter();
+    let rules = <crds::Cluster as crds::rules::HasRules>::RULES.iter();
     let cel_keys = rules.filter(|rule| rule.field == ".config").map(|rule| {
         let list = rule.cel.split(['[', ']']).nth(1).expect("the rule contains a list");
         list.split('\'').skip(1).step_by(2).collect::<Vec<&str>>()

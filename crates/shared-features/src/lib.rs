@@ -5,4 +5,4 @@
 //! so installed and shipped binaries are not affected. `cargo xtask tidy` reports a feature that is missing here.
 
 // Without a use, Cargo warns about these dependencies.
-use {bit_set as _, libc as _, rand as _, serde as _, zerocopy as _};
+use {libc as _, rand as _, serde as _, zerocopy as _};

@@ -3,7 +3,6 @@
 pub(crate) mod kinds;
 
 use std::fmt;
-use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;
@@ -68,10 +67,7 @@ macro_rules! resource_kinds {
             /// Validates and reads a document that a user wrote.
             pub(crate) fn parse(self, document: &Value) -> Result<Resource, Vec<FieldError>> {
                 match self {
-                    $(Self::$kind => {
-                        static SCHEMA: LazyLock<Value> = LazyLock::new(crate::schema::for_kind::<$kind>);
-                        crate::parse::parse_typed(&SCHEMA, document).map(|it| Resource::$kind(Box::new(it)))
-                    })+
+                    $(Self::$kind => crate::parse::parse_typed(document).map(|it| Resource::$kind(Box::new(it))),)+
                 }
             }
         }

@@ -1,25 +1,25 @@
-//! Cross-field and transition rules. Each is declared once, with the CEL for the CRD and the
-//! equivalent Rust for use outside Kubernetes. `tests/agreement.rs` runs one table of valid and
-//! invalid objects through both. Each kind has its own file.
+//! Cross-field and transition rules, in CEL. The API server evaluates them on Kubernetes, and
+//! `evaluate.rs` elsewhere. Each kind has its own file.
 //!
 //! Rules about a single field (type, bounds, pattern) are in the schema; see [`crate::schema`].
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use error_report::ErrorReport;
 use kube::CustomResourceExt;
+use kube::core::object::HasSpec;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::{
-    Cluster, ClusterSpec, Connect, ConnectSpec, Connector, ConnectorSpec, ConsumerGroup,
-    ConsumerGroupSpec, Mirror, MirrorSpec, SchemaSpec, Topic, TopicSpec, User, UserSpec, schema,
-};
+use self::evaluate::Scope;
+use crate::{Cluster, Connect, Connector, ConsumerGroup, Mirror, Topic, User, schema};
 
 mod cluster;
 mod connect;
 mod consumer_group;
+mod evaluate;
 mod mirror;
 mod registry;
 mod topic;
@@ -27,7 +27,6 @@ mod transition;
 mod user;
 
 pub use cluster::{BUCKET_SETTINGS, MANAGED_SETTINGS, RESERVED_LISTENER_NAMES};
-pub use transition::Transition;
 
 /// A validation error in one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,77 +63,71 @@ impl fmt::Display for FieldError {
     }
 }
 
-/// A validation rule, in CEL and in Rust.
-pub struct Rule<S: 'static> {
+/// A validation rule.
+pub struct Rule {
     /// The field to report, relative to the spec, such as `.partitions`.
     pub field: &'static str,
-    /// The CEL expression. `self` and `oldSelf` are the new and old spec.
+    /// The CEL expression, which is true for a valid resource.
     pub cel: &'static str,
     /// The error message if the rule is violated.
     pub message: &'static str,
-    /// The equivalent Rust predicate.
-    pub predicate: Predicate<S>,
 }
 
-impl<S> Rule<S> {
-    /// Whether the rule reads values of several types, so that an admission policy enforces it instead of the CRD.
+impl Rule {
+    /// Whether an admission policy enforces the rule instead of the CRD, because it reads values of
+    /// several types, or the namespace.
     pub fn needs_policy(&self) -> bool {
-        self.cel.contains("self.config") || self.cel.contains("quantity(")
+        ["self.config", "quantity(", "metadata.namespace"].iter().any(|it| self.cel.contains(it))
+    }
+
+    /// Whether the rule is skipped when a resource is created.
+    pub(crate) fn is_for_updates(&self) -> bool {
+        self.cel.contains("oldSelf")
+    }
+
+    fn violation(&self) -> FieldError {
+        let ErrorReport { message, hint, .. } = ErrorReport::parse(self.message);
+        FieldError { path: format!("spec{}", self.field), message, hint }
     }
 }
 
-/// The Rust implementation of a rule.
-pub enum Predicate<S: 'static> {
-    /// Checks the new spec.
-    Always(fn(&S) -> bool),
-    /// Compares the new spec (first argument) with the old one. Not evaluated on creation.
-    OnUpdate(fn(&S, &S) -> bool),
-}
-
 /// A resource kind with validation rules.
-pub trait HasRules: CustomResourceExt + Serialize + Sized + 'static {
-    /// The type of the spec.
-    type Spec: 'static;
+pub trait HasRules:
+    CustomResourceExt + HasSpec<Spec: Serialize> + kube::Resource + Serialize + Clone + 'static
+{
+    /// The rules in which `self` and `oldSelf` are the new and old spec.
+    const RULES: &[Rule];
 
-    /// Returns the resource's spec.
-    fn spec(&self) -> &Self::Spec;
+    /// The rules about what has taken effect, in which `self` and `oldSelf` are whole resources.
+    const TRANSITIONS: &[Rule];
 
-    /// Returns the kind's rules.
-    fn rules() -> &'static [Rule<Self::Spec>];
-
-    /// Returns the kind's rules about what has taken effect.
-    fn transitions() -> &'static [Transition<Self>];
+    /// Returns the result of [`schema::for_kind`], which is computed once.
+    fn schema() -> &'static Value;
 }
 
 macro_rules! has_rules {
-    ($($kind:ty, $spec:ty, $rules:expr, $transitions:expr;)+) => {$(
+    ($($kind:ty, $rules:expr, $transitions:expr;)+) => {$(
         impl HasRules for $kind {
-            type Spec = $spec;
+            const RULES: &[Rule] = $rules;
+            const TRANSITIONS: &[Rule] = $transitions;
 
-            fn spec(&self) -> &$spec {
-                &self.spec
-            }
-
-            fn rules() -> &'static [Rule<$spec>] {
-                $rules
-            }
-
-            fn transitions() -> &'static [Transition<Self>] {
-                $transitions
+            fn schema() -> &'static Value {
+                static SCHEMA: LazyLock<Value> = LazyLock::new(schema::for_kind::<$kind>);
+                &SCHEMA
             }
         }
     )+};
 }
 
 has_rules! {
-    Cluster, ClusterSpec, cluster::RULES, cluster::TRANSITIONS;
-    Topic, TopicSpec, topic::RULES, topic::TRANSITIONS;
-    ConsumerGroup, ConsumerGroupSpec, consumer_group::RULES, consumer_group::TRANSITIONS;
-    User, UserSpec, user::RULES, user::TRANSITIONS;
-    crate::Schema, SchemaSpec, &[], registry::TRANSITIONS;
-    Mirror, MirrorSpec, mirror::RULES, mirror::TRANSITIONS;
-    Connect, ConnectSpec, connect::WORKER_RULES, connect::WORKER_TRANSITIONS;
-    Connector, ConnectorSpec, &[], connect::CONNECTOR_TRANSITIONS;
+    Cluster, cluster::RULES, cluster::TRANSITIONS;
+    Topic, topic::RULES, topic::TRANSITIONS;
+    ConsumerGroup, consumer_group::RULES, consumer_group::TRANSITIONS;
+    User, user::RULES, user::TRANSITIONS;
+    crate::Schema, &[], registry::TRANSITIONS;
+    Mirror, mirror::RULES, mirror::TRANSITIONS;
+    Connect, connect::WORKER_RULES, connect::WORKER_TRANSITIONS;
+    Connector, &[], connect::CONNECTOR_TRANSITIONS;
 }
 
 /// Validates `new` as the API server would, as an update of `old` if that is given. Checks the
@@ -142,45 +135,41 @@ has_rules! {
 /// valid.
 pub fn validate<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
     let value = serde_json::to_value(new).expect("a resource serializes to JSON");
-    let errors = schema::check(&schema::for_kind::<T>(), &value);
+    let errors = schema::check(T::schema(), &value);
     if errors.is_empty() { rule_violations(old, new) } else { errors }
 }
 
 /// Returns an error for each rule that `new` violates.
-pub fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
-    let transitions =
-        T::transitions().iter().filter(|rule| old.is_some_and(|old| !(rule.is_allowed)(new, old)));
-    let rules = T::rules().iter().filter(|rule| match (&rule.predicate, old) {
-        (Predicate::Always(predicate), _) => !predicate(new.spec()),
-        (Predicate::OnUpdate(predicate), Some(old)) => !predicate(new.spec(), old.spec()),
-        (Predicate::OnUpdate(_), None) => false,
-    });
-    let transitions = transitions.map(|rule| (rule.field, rule.message));
-    transitions
-        .chain(rules.map(|rule| (rule.field, rule.message)))
-        .map(|(field, message)| {
-            let ErrorReport { message, hint, .. } = ErrorReport::parse(message);
-            let error = FieldError::new(format!("spec{field}"), message);
-            match hint {
-                Some(hint) => error.hint(hint),
-                None => error,
-            }
-        })
-        .collect()
+pub(crate) fn rule_violations<T: HasRules>(old: Option<&T>, new: &T) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    if let Some(old) = old {
+        // The API server gives every resource a namespace, but a file may leave it out.
+        let mut old = old.clone();
+        old.meta_mut().namespace.get_or_insert_with(|| "default".to_owned());
+        errors.extend(Scope::new(Some(&old), new).violations(T::TRANSITIONS));
+    }
+    errors.extend(Scope::new(old.map(T::spec), new.spec()).violations(T::RULES));
+    errors
+}
+
+/// Returns an error for each rule that a Cluster's `config` violates.
+pub fn config_violations(cluster: &Cluster) -> Vec<FieldError> {
+    let rules = Cluster::RULES.iter().filter(|rule| rule.field == ".config");
+    Scope::new(None, &cluster.spec).violations(rules)
 }
 
 /// Returns a kind's CRD, with the rules that it can evaluate.
 pub(crate) fn crd<T: HasRules>() -> Value {
     let mut crd = serde_json::to_value(T::crd()).expect("a CRD serializes to JSON");
     let schema = &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    let rules = T::rules().iter().filter(|rule| !rule.needs_policy());
+    let rules = T::RULES.iter().filter(|rule| !rule.needs_policy());
     let rules: Vec<Value> = rules
         .map(|rule| json!({ "fieldPath": rule.field, "message": rule.message, "rule": rule.cel }))
         .collect();
     if !rules.is_empty() {
         schema["properties"]["spec"]["x-kubernetes-validations"] = rules.into();
     }
-    let transitions = T::transitions().iter().filter(|rule| !rule.needs_policy());
+    let transitions = T::TRANSITIONS.iter().filter(|rule| !rule.needs_policy());
     schema["x-kubernetes-validations"] = transitions
         .map(|rule| {
             let path = format!(".spec{}", rule.field);
@@ -191,7 +180,7 @@ pub(crate) fn crd<T: HasRules>() -> Value {
 }
 
 pub(crate) fn policy_transitions<T: HasRules>() -> Vec<(&'static str, String)> {
-    let transitions = T::transitions().iter().filter(|rule| rule.needs_policy());
+    let transitions = T::TRANSITIONS.iter().filter(|rule| rule.needs_policy());
     transitions.map(|rule| (rule.cel, format!("spec{}: {}", rule.field, rule.message))).collect()
 }
 

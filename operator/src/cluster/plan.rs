@@ -28,8 +28,7 @@ pub fn plan(cluster: &Cluster, observed: &Observed, now: Now) -> Plan {
         return plan;
     }
     // The admission policy that checks `config` may not be installed.
-    let violation =
-        crds::rules::rule_violations(None, cluster).into_iter().find(|it| it.path == "spec.config");
+    let violation = crds::rules::config_violations(cluster).into_iter().next();
     if let Some(message) =
         violation.map(|it| it.to_string()).or_else(|| render::template_conflict(&cluster.spec))
     {
