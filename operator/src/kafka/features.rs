@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::Admin;
-use client::admin::{FeatureDescription, UpgradeType};
+use client::admin::FeatureDescription;
 
 use super::AdminError;
 
@@ -63,7 +63,7 @@ pub(crate) async fn finalize(admin: &Admin, level: i16) -> Result<(), AdminError
         let target =
             if name == METADATA_VERSION { Some(level) } else { pending_level_of(&feature) };
         if let Some(target) = target {
-            admin.update_feature(&name, target, UpgradeType::Upgrade, false).await?;
+            admin.update_feature(&name, target,  false).await?;
         }
     }
     Ok(())

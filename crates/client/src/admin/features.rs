@@ -30,16 +30,8 @@ impl FeatureDescription {
     }
 }
 
-/// The kind of feature level update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UpgradeType {
-    /// Raise the level.
-    Upgrade,
-    /// Lower the level, only if no metadata is lost.
-    SafeDowngrade,
-    /// Lower the level, even if metadata is lost.
-    UnsafeDowngrade,
-}
+/// The only kind of update that Klamm accepts.
+const UPGRADE: i8 = 1;
 
 impl Admin {
     /// Describes every feature that is finalized or supported by a broker, by name.
@@ -105,23 +97,18 @@ impl Admin {
     /// possible.
     ///
     /// # Errors
-    /// If a broker does not support the level, a safe downgrade would lose metadata, or no broker
-    /// responds.
+    /// If the level is below the finalized one, or a broker does not support it.
     pub async fn update_feature(
         &self,
         feature: &str,
         level: i16,
-        change: UpgradeType,
+
         validate_only: bool,
     ) -> Result<(), Error> {
         let update = FeatureUpdateKey {
             feature: feature.into(),
             max_version_level: level,
-            upgrade_type: match change {
-                UpgradeType::Upgrade => 1,
-                UpgradeType::SafeDowngrade => 2,
-                UpgradeType::UnsafeDowngrade => 3,
-            },
+            upgrade_type: UPGRADE,
             ..Default::default()
         };
         let body = UpdateFeaturesRequest {

@@ -34,7 +34,7 @@ pub use acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType}
 pub use brokers::{BrokerDescription, ClusterDescription, LogDirDescription};
 pub use configs::{ConfigEntry, ConfigResource, ConfigSource, Synonym};
 pub use credentials::{CredentialInfo, NewCredential};
-pub use features::{FeatureDescription, UpgradeType};
+pub use features::FeatureDescription;
 pub use group_survey::{REQUESTS_AT_ONCE, SurveyedGroup};
 pub use group_types::GroupKind;
 pub use groups::{GroupDescription, GroupListing, GroupReset, MemberDescription, ResetOutcome};
