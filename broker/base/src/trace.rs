@@ -31,7 +31,6 @@ pub struct Span {
     pub trace: TraceContext,
     /// The parent span, if another broker sent the request.
     pub parent_id: Option<u64>,
-    /// The API key.
     pub api: ApiKey,
     /// The API version.
     pub version: i16,

@@ -34,33 +34,28 @@ pub enum Event {
     BecameController(Vec<(BrokerId, i64)>),
     /// A heartbeat has arrived and awaits its response.
     HeartbeatReceived {
-        /// The broker ID.
         id: BrokerId,
         /// The broker epoch.
         epoch: i64,
     },
     /// A heartbeat was answered or abandoned.
     HeartbeatCompleted {
-        /// The broker ID.
         id: BrokerId,
         /// The broker epoch.
         epoch: i64,
     },
     /// A broker has made contact and awaits no response.
     Contact {
-        /// The broker ID.
         id: BrokerId,
         /// The broker epoch.
         epoch: i64,
     },
     /// A broker's address refused a connection.
     ConnectionRefused {
-        /// The broker ID.
         id: BrokerId,
     },
     /// A broker whose session expired has been fenced, or is no longer registered.
     Fenced {
-        /// The broker ID.
         id: BrokerId,
         /// The broker epoch of the expired session.
         epoch: i64,
@@ -78,7 +73,6 @@ pub enum Effect {
     /// Fence a broker. This is repeated on every event until it is done or the broker makes
     /// contact, because the controller may be unable to commit it.
     Fence {
-        /// The broker ID.
         id: BrokerId,
         /// The broker epoch of the expired session.
         epoch: i64,

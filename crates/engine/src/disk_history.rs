@@ -58,7 +58,6 @@ impl DiskHistory {
 pub struct StoredStamp {
     /// The cluster incarnation that wrote it.
     pub incarnation: ClusterIncarnation,
-    /// The stamp.
     pub stamp: DiskStamp,
     /// The processes that had used the writer's disk before.
     pub earlier_processes: Vec<i64>,

@@ -39,9 +39,7 @@ impl Default for SessionConfig {
 /// A topic as a request identifies it: by ID from version 13, and by name before that.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKey {
-    /// A topic ID.
     Id(TopicId),
-    /// A topic name.
     Name(Arc<str>),
 }
 

@@ -64,7 +64,6 @@ impl fmt::Display for ProducerId {
 /// A producer id at one epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerEpoch {
-    /// The producer id.
     pub id: i64,
     /// The producer epoch. `i16::MAX` is never given to a client: it is reserved for the producer
     /// ID's final transaction markers.

@@ -7,12 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub struct NotReadyReason(Arc<Mutex<Option<String>>>);
 
 impl NotReadyReason {
-    /// Sets the reason.
     pub fn set(&self, reason: String) {
         *self.lock() = Some(reason);
     }
 
-    /// Clears the reason.
     pub fn clear(&self) {
         self.lock().take();
     }

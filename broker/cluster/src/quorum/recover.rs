@@ -78,7 +78,6 @@ pub enum RecoveryKind {
 /// A summary of a stopped broker's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryInfo {
-    /// The cluster ID.
     pub cluster_id: String,
     /// The broker's node ID.
     pub node: i32,

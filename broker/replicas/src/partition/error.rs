@@ -21,7 +21,6 @@ pub enum PartitionUnavailable {
     /// Another broker is the leader, or there is no leader.
     #[error("this broker is not the leader of the partition")]
     NotLeader,
-    /// The broker is stopping.
     #[error("the broker is stopping")]
     Stopping,
 }
@@ -62,7 +61,6 @@ pub enum AppendRejection {
     /// The batch cannot be validated at present.
     #[error("cannot validate the batch: {0}")]
     Unvalidated(String),
-    /// The cluster is a read-only copy.
     #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
     ReadOnlyCopy,
     /// The topic belongs to the mirror with this name.

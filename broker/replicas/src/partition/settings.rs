@@ -35,7 +35,6 @@ pub struct Settings {
     pub(crate) follower_fetch_enabled: bool,
     /// Whether followers in other racks may get new records through the bucket.
     pub replicates_via_bucket: bool,
-    /// This broker's ID.
     pub broker_id: BrokerId,
     /// The partition's leader, replicas and ISR.
     pub(crate) partition_state: engine::metadata::Partition,

@@ -67,7 +67,6 @@ impl Waiting {
 
 /// The partitions that wait for a sync.
 pub(super) struct Flushes {
-    /// For the periodic flush.
     pub(super) periodic: RefCell<Vec<PartitionRef>>,
     /// For the next sync of the journal.
     journal: Waiting,

@@ -171,7 +171,6 @@ impl ConnectionContext {
     }
 }
 
-/// The context of one request.
 #[derive(Clone)]
 pub(crate) struct RequestContext {
     pub(crate) context: Rc<ConnectionContext>,

@@ -69,7 +69,6 @@ pub enum StartError {
         /// The settings of the last start that have changed.
         previous: String,
     },
-    /// A shard thread exited during startup.
     #[error("a shard thread exited during startup")]
     Shard,
 }

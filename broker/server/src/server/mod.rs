@@ -227,7 +227,6 @@ impl RunningBroker {
         self.registry_address
     }
 
-    /// Returns the cluster ID.
     pub fn cluster_id(&self) -> &str {
         &self.node.cluster_id
     }

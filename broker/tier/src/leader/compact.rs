@@ -56,7 +56,6 @@ impl CompactionPass {
         (self.is_scanning_keys, self.next_offset) = (false, 0);
     }
 
-    /// Returns the plan of this pass.
     pub(super) fn plan(&self) -> CompactionPlan {
         self.job.as_ref().expect("the job is present between steps").plan()
     }

@@ -77,9 +77,7 @@ pub(super) struct LogSnapshot {
     /// The current leader epoch.
     pub(super) epoch: LeaderEpoch,
     pub(super) tier: Option<ManifestPointer>,
-    /// The log start offset.
     pub(super) start: Offset,
-    /// The log end offset.
     pub(super) end: Offset,
     /// The size of the data that is not uploaded yet.
     pub(super) local_only_bytes: u64,

@@ -153,7 +153,6 @@ impl BucketOwner {
         *has_taken_back
     }
 
-    /// Returns the bucket's owner, if it has one.
     pub(super) async fn read_owner(&self) -> Result<Option<Owner>, BucketError> {
         match self.requests.get(KEY.to_owned()).await {
             Err(BucketError::NotFound(_)) => Ok(None),

@@ -61,7 +61,6 @@ const DISK_WRITES_MAX: usize = 4;
 /// The number of downloads of manifests and indexes that one topic leaves to the others.
 const SPARE_INDEX_LOADS: usize = 2;
 
-/// The error of a remote read.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteReadError {
     /// The data is being loaded. Retry when the load completes.

@@ -43,7 +43,6 @@ struct Footprint {
     missing: Option<Range<u64>>,
 }
 
-/// A read of one segment.
 #[derive(Clone, Copy)]
 pub(super) struct SegmentRead<'a> {
     pub(super) reader: &'a Arc<RemoteReader>,

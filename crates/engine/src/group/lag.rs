@@ -20,9 +20,7 @@ use crate::{Offset, TopicId, TopicPartition};
 pub struct GroupProgress {
     /// The group ID.
     pub group: Arc<str>,
-    /// The group type.
     pub kind: super::GroupType,
-    /// The group state.
     pub state: GroupState,
     /// The number of members.
     pub members: usize,
@@ -35,7 +33,6 @@ pub struct GroupProgress {
 /// A group's committed offset for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The partition.
     pub partition: TopicPartition,
     /// The topic ID at the time of the commit, or zero if unknown.
     pub topic_id: TopicId,

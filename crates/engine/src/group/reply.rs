@@ -26,7 +26,6 @@ pub enum Reply {
     Commit(CommitReply),
     /// OffsetDelete. `Err` is the top-level error.
     DeleteOffsets(Result<DeleteOffsetsReply, GroupError>),
-    /// DeleteGroups.
     DeleteGroup(Result<(), GroupError>),
     /// ResetGroupOffsets.
     Reset(Result<ResetReply, GroupError>),
@@ -53,7 +52,6 @@ pub struct JoinReply {
     pub leader: Arc<str>,
     /// Whether the leader should skip computing the assignment (version 9, KIP-814).
     pub skip_assignment: bool,
-    /// The member ID.
     pub member_id: Arc<str>,
     /// All members if the reply is for the leader, otherwise empty.
     pub members: Vec<JoinedMember>,
@@ -62,7 +60,6 @@ pub struct JoinReply {
 /// A member in the leader's JoinGroup reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// The member ID.
     pub member_id: Arc<str>,
     /// The instance ID of a static member.
     pub instance_id: Option<Arc<str>>,
@@ -98,7 +95,6 @@ pub struct CommitReply {
     pub partitions: Vec<(TopicPartition, Option<GroupError>)>,
 }
 
-/// The reply to OffsetDelete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOffsetsReply {
     /// The result for each partition, in request order.
@@ -108,7 +104,6 @@ pub struct DeleteOffsetsReply {
 /// One partition's result in OffsetFetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedOffset {
-    /// The partition.
     pub partition: TopicPartition,
     /// The topic ID at the time of the commit, or zero if unknown.
     pub topic_id: TopicId,
@@ -158,7 +153,6 @@ impl fmt::Display for GroupState {
 /// A classic group's DescribeGroups result, with the additional fields of Klamm's own API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// The group state.
     pub state: GroupState,
     /// The current generation.
     pub generation: i32,
@@ -166,7 +160,6 @@ pub struct GroupDescription {
     pub protocol_type: Arc<str>,
     /// The selected protocol; empty unless the group is `Stable`.
     pub protocol_name: Arc<str>,
-    /// The members.
     pub members: Vec<MemberDescription>,
     /// The latest offset reset, if any.
     pub last_reset: Option<LastReset>,
@@ -175,11 +168,9 @@ pub struct GroupDescription {
 /// One member in a [`GroupDescription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// The member ID.
     pub member_id: Arc<str>,
     /// The instance ID of a static member.
     pub instance_id: Option<Arc<str>>,
-    /// The client ID.
     pub client_id: Arc<str>,
     /// The client's address.
     pub client_host: Arc<str>,
@@ -217,13 +208,11 @@ impl GroupType {
 /// One group in ListGroups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
-    /// The group type.
     pub kind: GroupType,
     /// The group ID.
     pub group: Arc<str>,
     /// The protocol type; empty for an offsets-only group.
     pub protocol_type: Arc<str>,
-    /// The group state.
     pub state: GroupState,
 }
 
@@ -246,13 +235,11 @@ pub struct ResetReply {
 /// The change that a reset made to one partition's offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetMove {
-    /// The partition.
     pub partition: TopicPartition,
     /// The previous offset, or -1 if there was none.
     pub from: Offset,
     /// The previous leader epoch, or -1 if there was none.
     pub from_leader_epoch: i32,
-    /// The new offset.
     pub to: Offset,
 }
 

@@ -24,9 +24,7 @@ pub enum Request {
     Leave(LeaveRequest),
     /// OffsetCommit.
     Commit(CommitRequest),
-    /// OffsetDelete.
     DeleteOffsets(DeleteOffsetsRequest),
-    /// One group of a DeleteGroups request.
     DeleteGroup(Arc<str>),
     /// ResetGroupOffsets, a Klamm API.
     Reset(ResetRequest),
@@ -84,7 +82,6 @@ pub struct JoinRequest {
 /// Identifies the member that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberRef {
-    /// The member ID.
     pub member_id: Arc<str>,
     /// The instance ID of a static member.
     pub instance_id: Option<Arc<str>>,
@@ -144,14 +141,12 @@ pub struct CommitRequest {
     /// How long to retain the offsets, in milliseconds (versions 2 to 4); `None` for the broker's
     /// setting.
     pub retention_ms: Option<i64>,
-    /// The offsets to commit.
     pub offsets: Vec<OffsetToCommit>,
 }
 
 /// One partition of a [`CommitRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetToCommit {
-    /// The partition.
     pub partition: TopicPartition,
     /// The topic ID, or zero if unknown.
     pub topic_id: TopicId,
@@ -173,7 +168,6 @@ pub enum OffsetSelection {
     Partitions(Vec<(TopicPartition, TopicId)>),
 }
 
-/// An OffsetDelete request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOffsetsRequest {
     /// The group ID.
@@ -213,7 +207,6 @@ pub struct ResetRequest {
 /// One partition of a [`ResetRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResetTarget {
-    /// The partition.
     pub partition: TopicPartition,
     /// The topic ID, or zero if unknown.
     pub topic_id: TopicId,

@@ -47,7 +47,6 @@ impl Waits {
         self.waiting_since = None;
     }
 
-    /// Ends the wait.
     pub fn end(&mut self, now: Duration) {
         while self.late_answers.pop_front_if(|it| it.at + PEAK_WINDOW <= now).is_some() {}
         let cost = self.pending_cost(now);

@@ -196,7 +196,6 @@ fn digest(key: &[u8]) -> [u64; 2] {
 /// The offset range of an aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedRange {
-    /// The producer ID.
     pub producer_id: i64,
     /// The offset of the transaction's first record.
     pub first_offset: Offset,

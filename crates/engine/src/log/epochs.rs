@@ -14,7 +14,6 @@ use crate::ids::{LeaderEpoch, Offset};
 /// The first offset of a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochStart {
-    /// The leader epoch.
     pub epoch: LeaderEpoch,
     /// The epoch's first offset.
     pub start: Offset,
@@ -57,7 +56,6 @@ impl Epochs {
         Self { starts: overlapping.copied().collect() }
     }
 
-    /// Returns the latest epoch.
     pub fn latest(&self) -> Option<EpochStart> {
         self.starts.last().copied()
     }

@@ -46,7 +46,6 @@ pub enum SequenceError {
     /// Maps to `OUT_OF_ORDER_SEQUENCE_NUMBER`.
     #[error("producer {producer_id} sent sequence {found}, expected {expected}")]
     OutOfOrder {
-        /// The producer ID.
         producer_id: i64,
         /// The expected sequence number.
         expected: i32,
@@ -56,7 +55,6 @@ pub enum SequenceError {
     /// Maps to `INVALID_PRODUCER_EPOCH`.
     #[error("producer {producer_id} sent epoch {found}, but its current epoch is {current}")]
     StaleEpoch {
-        /// The producer ID.
         producer_id: i64,
         /// The producer's current epoch.
         current: i16,
@@ -66,7 +64,6 @@ pub enum SequenceError {
     /// The batch does not belong to its producer's open transaction. Maps to `INVALID_TXN_STATE`.
     #[error("producer {producer_id} must first end its transaction at offset {first_offset}")]
     OpenTransaction {
-        /// The producer ID.
         producer_id: i64,
         /// The first offset of the open transaction.
         first_offset: Offset,
@@ -74,7 +71,6 @@ pub enum SequenceError {
     /// The marker's coordinator has been replaced. Maps to `TRANSACTION_COORDINATOR_FENCED`.
     #[error("coordinator epoch {found} for producer {producer_id} is stale: current is {current}")]
     StaleCoordinator {
-        /// The producer ID.
         producer_id: i64,
         /// The current coordinator epoch.
         current: i32,

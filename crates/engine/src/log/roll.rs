@@ -27,7 +27,6 @@ pub struct IncomingBatch {
     pub size: usize,
     /// The offset of the batch's last record.
     pub last_offset: Offset,
-    /// The batch's max timestamp.
     pub max_timestamp: i64,
 }
 

@@ -18,7 +18,6 @@ pub struct Transactions {
 /// A transaction that a marker completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompletedTransaction {
-    /// The producer ID.
     pub producer_id: i64,
     /// The offset of the transaction's first record.
     pub first_offset: Offset,

@@ -48,7 +48,6 @@ impl BrokerSpace {
     }
 }
 
-/// The size of one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaSize {
     /// The bytes on disk.
@@ -139,9 +138,7 @@ impl Room {
     bytes.div_ceil(1 << 20), room >> 20
 )]
 pub struct NoRoom {
-    /// The broker.
     pub broker: BrokerId,
-    /// The partition.
     pub partition: TopicPartition,
     /// The space that the replica needs.
     pub bytes: u64,

@@ -117,7 +117,6 @@ impl<'a> Controller<'a> {
         MirrorControl::new(self.image, self.settings)
     }
 
-    /// The ACLs of mirrors.
     pub fn mirror_acls(self) -> MirrorAcls<'a> {
         MirrorAcls::new(self.image, self.actor)
     }
@@ -127,7 +126,6 @@ impl<'a> Controller<'a> {
         MirrorGroups::new(self.image, self.settings, self.actor)
     }
 
-    /// The topics of mirrors.
     pub fn mirror_topics(self) -> MirrorTopics<'a> {
         MirrorTopics::new(self.image, self.settings, self.actor)
     }

@@ -3,7 +3,6 @@
 /// The reason a topic name is invalid. Maps to `INVALID_TOPIC_EXCEPTION`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
-    /// The name is empty.
     #[error("topic name must not be empty")]
     Empty,
     /// The name is `.` or `..`, which are special directory names.
@@ -27,7 +26,6 @@ pub enum TopicNameError {
     Collision {
         /// The rejected name.
         name: String,
-        /// The existing topic's name.
         existing: String,
     },
     /// The name differs from an existing one only in case, and the file system would store both
@@ -38,7 +36,6 @@ pub enum TopicNameError {
     CaseCollision {
         /// The rejected name.
         name: String,
-        /// The existing topic's name.
         existing: String,
     },
 }

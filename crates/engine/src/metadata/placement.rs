@@ -18,7 +18,6 @@ use crate::ids::{BrokerId, TopicId};
 /// A broker that can accept replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// The broker ID.
     pub id: BrokerId,
     /// The broker's rack. All brokers without one count as a single rack.
     pub rack: Option<Arc<str>>,

@@ -37,14 +37,12 @@ pub enum Record {
     },
     /// Registers a broker, or replaces its registration.
     RegisterBroker {
-        /// The broker ID.
         id: BrokerId,
         /// The complete registration.
         broker: Broker,
     },
     /// Sets a broker's fencing, shutdown and cordon state. The record always has all three.
     ChangeBroker {
-        /// The broker ID.
         id: BrokerId,
         /// The broker epoch. The record is ignored if the broker has another one.
         epoch: i64,
@@ -57,21 +55,18 @@ pub enum Record {
     },
     /// Removes a broker's registration.
     UnregisterBroker {
-        /// The broker ID.
         id: BrokerId,
         /// The broker epoch. The record is ignored if the broker has another one.
         epoch: i64,
     },
     /// Starts, changes or cancels a broker's drain.
     Drain {
-        /// The broker ID.
         id: BrokerId,
         /// The kind of drain, or `None` to cancel it.
         drain: Option<Drain>,
     },
     /// Records that a broker is being added or removed, or that this has ended.
     Scaling {
-        /// The broker ID.
         id: BrokerId,
         /// What is still to happen to it.
         scaling: Option<Scaling>,
@@ -100,14 +95,12 @@ pub enum Record {
     },
     /// Creates a topic without partitions.
     Topic {
-        /// The topic ID.
         id: TopicId,
         /// The topic name.
         name: Arc<str>,
     },
     /// Creates or changes a partition. The record always has its complete state.
     Partition {
-        /// The topic ID.
         topic_id: TopicId,
         /// The partition index. A new partition must have the topic's next index.
         index: i32,
@@ -116,12 +109,10 @@ pub enum Record {
     },
     /// Deletes a topic with its partitions and settings.
     RemoveTopic {
-        /// The topic ID.
         id: TopicId,
     },
     /// Changes a topic's name, and whether it is deleted. Its settings follow.
     RenameTopic {
-        /// The topic ID.
         id: TopicId,
         /// The new name. The record is ignored if another topic has it.
         name: Arc<str>,
@@ -130,14 +121,12 @@ pub enum Record {
     },
     /// Sets or removes the owner of a topic, group, subject or user.
     Owner {
-        /// The object.
         object: Object,
         /// Its complete state.
         ownership: Option<Arc<Ownership>>,
     },
     /// Has no effect. No release has written it, and [`Self::Owner`] takes its place.
     ClaimTopic {
-        /// The topic ID.
         topic_id: TopicId,
         /// `namespace/name/uid` of a `Topic` resource, or `None` to release the claim.
         owner: Option<Arc<str>>,
@@ -158,11 +147,9 @@ pub enum Record {
     },
     /// Updates the pointer to a partition's manifest, which lists its segments in the bucket.
     ManifestPointer {
-        /// The topic ID.
         topic_id: TopicId,
         /// The partition index.
         index: i32,
-        /// The new pointer.
         pointer: ManifestPointer,
     },
     /// Starts a new cluster incarnation (the generation of the cluster that owns the remote storage
@@ -187,7 +174,6 @@ pub enum Record {
     },
     /// Sets or removes a topic's link to its mirror.
     MirrorLink {
-        /// The topic ID.
         topic_id: TopicId,
         /// The complete link.
         link: Option<Arc<MirrorLink>>,
@@ -208,7 +194,6 @@ pub enum Record {
 pub enum Subject {
     /// The cluster as a whole.
     Cluster,
-    /// A broker.
     Broker(BrokerId),
     /// A topic or one of its partitions.
     Topic(TopicId),
@@ -259,7 +244,6 @@ impl Record {
 pub enum Resource {
     /// A topic, by name.
     Topic(Arc<str>),
-    /// One broker.
     Broker(BrokerId),
     /// The cluster-wide broker defaults, which requests address as the broker resource named `""`.
     AllBrokers,
@@ -281,7 +265,6 @@ pub enum ResourceError {
     /// The name of a broker resource is not a broker ID.
     #[error("a broker resource name must be a node id, or empty for all brokers: {0:?}")]
     BrokerName(String),
-    /// The name is empty.
     #[error("the resource name must not be empty")]
     Unnamed,
 }

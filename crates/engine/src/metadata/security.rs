@@ -34,7 +34,6 @@ pub enum SecurityError {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(&'static str),
-    /// A limit was reached.
     #[error("the limit of {0} {1} was reached")]
     Limit(usize, &'static str),
     /// The credential is invalid.

@@ -22,9 +22,7 @@ pub struct Inventory {
 pub enum Area {
     /// Topics and their settings.
     Topics,
-    /// The settings of groups.
     GroupSettings,
-    /// ACLs.
     Acls,
     /// Subjects of the schema registry.
     Schemas,
@@ -70,7 +68,6 @@ pub struct Pass {
 /// An offset in the source, and for how long it has had that value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Watched {
-    /// The offset.
     pub offset: Offset,
     /// When the first response with it arrived.
     pub since: Duration,
@@ -121,7 +118,6 @@ pub enum SourceLog {
     Unknown(String),
     /// Its leader has responded.
     Read {
-        /// The log start offset.
         start: Offset,
         /// The high watermark.
         end: Watched,
@@ -155,7 +151,6 @@ pub enum CopyLog {
 pub struct LedCopy {
     /// The log start offset.
     pub start: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
     /// The log end offset.
     pub end: Offset,

@@ -29,7 +29,6 @@ pub struct LastValues {
 pub struct KeyDifference {
     /// The offset on this cluster.
     pub copy: Option<Offset>,
-    /// The offset in the source.
     pub source: Option<Offset>,
 }
 

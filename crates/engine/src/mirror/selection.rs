@@ -18,9 +18,7 @@ const PROBE: &str = "klamm-mirror-probe";
 /// What a list of patterns selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameKind {
-    /// Topics.
     Topic,
-    /// Groups.
     Group,
 }
 

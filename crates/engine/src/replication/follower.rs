@@ -22,7 +22,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// One partition's part of a Fetch response, without its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionResponse {
-    /// The error code.
     pub error: ErrorCode,
     /// If the logs diverge, the leader's largest epoch that is not newer than the follower's last,
     /// and its end offset on the leader.

@@ -23,7 +23,6 @@ const LAST_SUCCESSOR_WAIT: Duration = Duration::from_secs(8);
 /// The state in which a broker starts a leader epoch.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderStart<'a> {
-    /// The leader's broker ID.
     pub leader_id: BrokerId,
     /// The partition's state in the metadata.
     pub partition: &'a Partition,
@@ -39,14 +38,11 @@ pub struct LeaderStart<'a> {
 /// offset.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerFetch {
-    /// The follower's broker ID.
     pub follower: BrokerId,
-    /// The follower's broker epoch.
     pub broker_epoch: i64,
     /// The fetch offset, which acknowledges all earlier records. With `fsync` durability, they are
     /// on the follower's disk.
     pub offset: Offset,
-    /// The follower's log start offset.
     pub log_start: Offset,
     /// The leader's log end offset.
     pub leader_end: Offset,
@@ -113,7 +109,6 @@ struct Successor {
 struct FollowerProgress {
     broker_epoch: Option<i64>,
     offset: Option<Offset>,
-    /// The follower's log start offset.
     log_start: Offset,
     /// The time of the follower's last Fetch, and the leader's log end offset at that time.
     last_fetch: Option<(Duration, Offset)>,

@@ -6,7 +6,6 @@ use crate::{BrokerId, Offset};
 /// An in-sync replica, as known to its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaView {
-    /// The broker ID.
     pub id: BrokerId,
     /// The log start offset.
     pub start: Offset,

@@ -61,7 +61,6 @@ impl ObjectKey {
 /// Consecutive batches of one partition in an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObjectRange {
-    /// The object.
     pub object: ObjectKey,
     /// The first byte.
     pub position: u32,

@@ -16,7 +16,6 @@ pub use self::quotas::{Entity, EntityName, QuotaKind, Quotas, Rate, TokenBucket}
 /// A SCRAM verifier.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// The salt.
     pub salt: Vec<u8>,
     /// The iteration count.
     pub iterations: i32,
@@ -50,11 +49,9 @@ pub enum SecurityRecord {
 /// affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityImage {
-    /// The ACLs.
     pub acls: Arc<Acls>,
     /// The SCRAM credentials.
     pub credentials: Arc<BTreeMap<CredentialKey, Arc<Credential>>>,
-    /// The quotas.
     pub quotas: Arc<Quotas>,
 }
 

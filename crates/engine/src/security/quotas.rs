@@ -59,7 +59,6 @@ pub enum EntityName {
     Absent,
     /// The default entity, which applies to every name without a quota of its own.
     Default,
-    /// One name.
     Named(Arc<str>),
 }
 

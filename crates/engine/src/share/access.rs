@@ -17,7 +17,6 @@ use crate::security::{Requester, parse_network};
 
 /// The source and destination of a group's failed records.
 pub struct DeadLetterRoute<'a> {
-    /// The group.
     pub group: &'a str,
     /// The topic that the records failed in.
     pub source: &'a str,

@@ -32,7 +32,6 @@ pub struct Outcomes {
 pub struct LogBounds {
     /// The end of the records whose append time is at least the delay ago.
     pub aged: Offset,
-    /// The last stable offset.
     pub last_stable: Offset,
     /// The high watermark.
     pub end: Offset,

@@ -21,7 +21,6 @@ const PARTITIONS_MAX: usize = 500_000;
 pub struct SessionKey {
     /// The share group.
     pub group: Arc<str>,
-    /// The member.
     pub member: Arc<str>,
 }
 

@@ -22,7 +22,6 @@ pub enum Cause {
 /// Consecutive offsets in the same state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingRange {
-    /// The offsets.
     pub offsets: Range<Offset>,
     /// The delivery count, excluding an attempt that is in progress.
     pub deliveries: i16,

@@ -60,7 +60,6 @@ pub struct ClientInfo<'a> {
     pub client_id: &'a str,
     /// The name and version of its software.
     pub software: (&'a str, &'a str),
-    /// Its address.
     pub address: SocketAddr,
 }
 
@@ -77,7 +76,6 @@ impl ClientInfo<'_> {
     }
 }
 
-/// One subscription.
 #[derive(Debug)]
 pub struct Subscription {
     prefixes: Vec<String>,

@@ -22,7 +22,6 @@ pub enum BucketState {
 /// What a broker knows about the objects behind one partition's local copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyEvidence {
-    /// The state of the bucket.
     pub bucket: BucketState,
     /// The offset up to which the store has just confirmed the objects.
     pub confirmed_to: Offset,

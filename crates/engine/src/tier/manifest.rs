@@ -30,13 +30,11 @@ pub const MAX_PENDING_DELETIONS: usize = 8192;
 /// A segment in the bucket. Its object holds the batches, followed by the indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteSegment {
-    /// The base offset.
     pub base: Offset,
     /// The offset after the segment's last record.
     pub end: Offset,
     /// The epoch of the leader that uploaded the segment.
     pub epoch: LeaderEpoch,
-    /// The object ID.
     pub id: ObjectId,
     /// The largest record timestamp or, if no record has one, the time of the last write.
     pub newest_ms: i64,
@@ -96,7 +94,6 @@ pub struct Chunk {
     pub end: Offset,
     /// The epoch of the leader that wrote the chunk.
     pub epoch: LeaderEpoch,
-    /// The object ID.
     pub id: ObjectId,
     /// The first segment's [`RemoteSegment::newest_ms`].
     pub first_ms: i64,
@@ -119,7 +116,6 @@ impl Chunk {
 /// An object that is no longer needed, and is waiting to be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingDeletion {
-    /// The object name.
     pub name: ObjectName,
     /// When the object was dropped from the manifest, in milliseconds since the Unix epoch.
     pub since_ms: i64,

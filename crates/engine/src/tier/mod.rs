@@ -56,7 +56,6 @@ pub struct ManifestPointer {
     pub generation: i32,
     /// The epoch of the leader that wrote the manifest.
     pub epoch: LeaderEpoch,
-    /// The manifest's object ID.
     pub manifest: ObjectId,
     /// The manifest's checksum.
     pub crc: u32,
@@ -106,7 +105,6 @@ impl fmt::Display for ObjectId {
     }
 }
 
-/// The kind of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectKind {
     /// A segment's batches, followed by its indexes.
@@ -142,7 +140,6 @@ pub struct ObjectName {
     pub epoch: LeaderEpoch,
     /// The unique ID, which distinguishes repeated attempts.
     pub id: ObjectId,
-    /// The kind of object.
     pub kind: ObjectKind,
 }
 

@@ -34,11 +34,9 @@ pub struct RequestFailure<'a> {
 /// What a failure has revealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Nothing new.
     Nothing,
     /// The object fails, and this many do in all.
     ObjectFails(usize),
-    /// The bucket fails.
     BucketFails,
 }
 

@@ -21,7 +21,6 @@ pub enum RecordError {
     /// The key or value is malformed.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The key has an unsupported version.
     #[error("unsupported key version {0}")]
     KeyVersion(i16),
     /// The status is none of [`State::ALL`].

@@ -25,7 +25,6 @@ pub enum State {
 }
 
 impl State {
-    /// All states.
     pub const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,

@@ -28,7 +28,6 @@ const MAX_PROTOCOL_BATCHES: usize = 4;
 const MAX_GROUP_BATCHES: usize = 2 * MAX_PROTOCOL_BATCHES;
 
 impl JoinReply {
-    /// Creates an error reply.
     pub(in crate::group) fn error(error: GroupError, member_id: Arc<str>) -> Self {
         Self {
             error: Some(error),

@@ -31,7 +31,6 @@ const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
 /// The result of a StreamsGroupHeartbeat.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StreamsReply {
-    /// The response.
     pub response: StreamsGroupHeartbeatResponse,
     /// The internal topics that the broker should create, subject to the client's ACLs.
     pub missing_topics: Vec<CreatableTopic>,

@@ -11,7 +11,6 @@ use crate::share::{PartitionKey, ShareError};
 /// A share group's start offset in the source.
 #[derive(Clone, Copy, Debug)]
 pub struct ImportedStart {
-    /// The offset.
     pub offset: Offset,
     /// Whether an existing start offset is left alone.
     pub only_if_missing: bool,

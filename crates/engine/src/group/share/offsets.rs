@@ -98,7 +98,6 @@ fn find_partition(image: &Image, (topic, index): PartitionKey) -> Option<&Partit
 /// The start of a share partition that has none yet.
 #[derive(Clone, Copy, Debug)]
 pub struct InitialStart {
-    /// The start offset.
     pub offset: Offset,
     /// The end of the log at that time.
     pub log_end: Offset,

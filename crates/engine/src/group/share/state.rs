@@ -43,7 +43,6 @@ pub(super) struct StoredPartition {
     pub(super) truncation_epoch: Option<LeaderEpoch>,
 }
 
-/// A share group.
 #[derive(Debug, Default)]
 pub struct ShareGroup {
     pub(super) header: GroupHeader,

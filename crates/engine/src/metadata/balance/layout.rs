@@ -18,7 +18,6 @@ pub(super) type BrokerIndex = usize;
 /// An index into [`Layout::partitions`].
 pub(super) type PartitionIndex = usize;
 
-/// A broker in the layout.
 #[derive(Debug)]
 pub(super) struct LayoutBroker {
     id: BrokerId,
@@ -43,7 +42,6 @@ pub(super) struct LayoutBroker {
     pub(super) weight: u64,
 }
 
-/// A topic in the layout.
 #[derive(Debug)]
 pub(super) struct LayoutTopic {
     pub(super) partitions: Vec<PartitionIndex>,
@@ -55,7 +53,6 @@ pub(super) struct LayoutTopic {
     leader_rack: Option<usize>,
 }
 
-/// A partition in the layout.
 #[derive(Debug)]
 pub(super) struct LayoutPartition {
     topic_id: TopicId,

@@ -66,7 +66,6 @@ pub struct PlanInput<'a> {
 /// A move of one replica between two brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The topic ID.
     pub topic_id: TopicId,
     /// The partition index.
     pub index: i32,
@@ -81,7 +80,6 @@ pub struct Move {
 /// A change that makes a replica its partition's preferred and actual leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderChange {
-    /// The topic ID.
     pub topic_id: TopicId,
     /// The partition index.
     pub index: i32,

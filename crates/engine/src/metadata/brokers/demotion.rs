@@ -16,9 +16,7 @@ use crate::metadata::record::Record;
 /// A process that was found to be degraded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DegradedBroker {
-    /// The broker ID.
     pub id: BrokerId,
-    /// The broker epoch.
     pub epoch: i64,
     /// The finding.
     pub degradation: Degradation,

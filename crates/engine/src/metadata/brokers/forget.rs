@@ -17,7 +17,6 @@ pub enum ForgetBrokerError {
     /// The broker still has replicas, which their partitions would lose.
     #[error("broker {id} holds {replicas} replicas; hint: drain it first")]
     HasReplicas {
-        /// The broker ID.
         id: BrokerId,
         /// The number of replicas on the broker.
         replicas: usize,

@@ -18,7 +18,6 @@ use crate::metadata::record::Record;
 /// A broker's heartbeat request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The broker ID.
     pub id: BrokerId,
     /// The broker epoch from its registration.
     pub epoch: i64,
@@ -31,7 +30,6 @@ pub struct Heartbeat {
     pub is_caught_up: bool,
 }
 
-/// The reply to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatReply {
     /// Whether the broker is fenced, and so may neither lead nor be in an ISR.

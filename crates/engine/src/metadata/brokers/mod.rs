@@ -33,7 +33,6 @@ const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 /// A broker's registration request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
-    /// The broker ID.
     pub id: BrokerId,
     /// The ID of this process, generated at startup.
     pub incarnation: wire::Uuid,
@@ -85,7 +84,6 @@ pub enum RegisterBrokerError {
     /// Another running process has the same broker ID.
     #[error("broker {id} is already registered by another running process")]
     Duplicate {
-        /// The broker ID.
         id: BrokerId,
     },
     /// The broker could not read records of a finalized feature level.
@@ -94,7 +92,6 @@ pub enum RegisterBrokerError {
          broker"
     )]
     Feature {
-        /// The broker ID.
         id: BrokerId,
         /// The feature name.
         feature: Arc<str>,
@@ -104,7 +101,6 @@ pub enum RegisterBrokerError {
     /// The broker has no listeners, so it would be unreachable.
     #[error("broker {id} has no listeners")]
     NoListeners {
-        /// The broker ID.
         id: BrokerId,
     },
     /// A dedicated controller is hidden from clients, so they could not reach its replicas.
@@ -128,7 +124,6 @@ pub enum UnregisterBrokerError {
     /// partitions that other brokers lead.
     #[error("broker {id} is running; hint: stop it first")]
     Running {
-        /// The broker ID.
         id: BrokerId,
     },
 }
@@ -136,7 +131,6 @@ pub enum UnregisterBrokerError {
 /// A block of producer IDs for one broker to assign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdBlock {
-    /// The first ID in the block.
     pub first: i64,
     /// The number of IDs.
     pub len: i64,

@@ -110,7 +110,6 @@ pub enum AlterConfigsError {
     /// Maps to `BROKER_ID_NOT_REGISTERED`.
     #[error("broker {id} is not registered")]
     UnknownBroker {
-        /// The broker ID.
         id: BrokerId,
     },
     /// Maps to `INVALID_CONFIG`.

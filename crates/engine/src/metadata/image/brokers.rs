@@ -22,7 +22,6 @@ pub struct Broker {
     pub directory: wire::Uuid,
     /// The advertised listeners.
     pub listeners: Vec<Listener>,
-    /// The broker's rack.
     pub rack: Option<Arc<str>>,
     /// The feature levels that the broker supports.
     pub features: Vec<SupportedFeature>,
@@ -101,7 +100,6 @@ impl Image {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("broker {id} is not registered with epoch {epoch}")]
 pub struct UnknownBroker {
-    /// The broker ID.
     pub id: BrokerId,
     /// The broker epoch in the request.
     pub epoch: i64,

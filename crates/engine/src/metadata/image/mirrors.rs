@@ -22,7 +22,6 @@ const PRODUCER_ID_MARGIN: i64 = 1 << 24;
 pub struct Mirror {
     /// What is copied.
     pub spec: MirrorSpec,
-    /// The state.
     pub state: MirrorState,
     /// When the state was entered.
     pub state_since_ms: i64,

@@ -34,7 +34,6 @@ pub struct NameHistory {
 /// A name that a topic has had.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerName {
-    /// The name.
     pub name: Arc<str>,
     /// When the topic last lost it.
     pub until_ms: i64,

@@ -16,12 +16,10 @@ use crate::tier::ManifestPointer;
 /// How many purged topics are remembered for brokers that were down at the time.
 const PURGED_TOPICS_MAX: usize = 4096;
 
-/// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// The topic ID. A recreated topic gets a new one.
     pub id: TopicId,
-    /// The topic name.
     pub name: Arc<str>,
     /// The partitions, by index.
     pub partitions: Vec<Partition>,

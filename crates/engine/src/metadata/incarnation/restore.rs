@@ -36,7 +36,6 @@ pub struct RestoreSource {
 /// A summary of a restored topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredTopic {
-    /// The topic name.
     pub name: Arc<str>,
     /// Each partition's offset range, by index. It is empty for a partition that was never
     /// uploaded.

@@ -43,7 +43,6 @@ pub enum DrainBlocker {
     /// No other ISR member can take the leadership.
     #[error("no other replica is in sync")]
     NoOtherInSyncReplica,
-    /// No other broker can accept the replica.
     #[error("no other broker can accept the replica; add or uncordon a broker")]
     NoTargetBroker,
     /// The brokers that would keep the partition's rack spread are too full.

@@ -33,7 +33,6 @@ pub enum AcquireLeaseError {
     /// The restart check failed.
     #[error("broker {id} cannot be stopped safely now: {}", check.impact)]
     Unsafe {
-        /// The broker ID.
         id: BrokerId,
         /// The result of the restart check.
         check: Box<RestartCheck>,
@@ -177,7 +176,6 @@ impl LeaseClock {
         self.expires_at
     }
 
-    /// Whether the lease has expired.
     pub fn is_expired(&mut self, image: &Image, term: u64, now: Now) -> bool {
         self.expires_at(image, term, now).is_some_and(|expires_at| expires_at <= now.tick)
     }

@@ -30,12 +30,10 @@ pub struct GroupSync {
     pub predecessor: Option<Arc<FormerMirror>>,
 }
 
-/// The settings of one group in the source.
 #[derive(Clone, Debug)]
 pub struct SourceGroupSettings {
     /// Whether it is a share group. Its settings decide what happens to failed records.
     pub is_share: bool,
-    /// Its overrides.
     pub overrides: SourceSettings,
 }
 

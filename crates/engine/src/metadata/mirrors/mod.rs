@@ -62,7 +62,6 @@ type ItemResults = BTreeMap<String, Vec<Problem>>;
 /// A request to change a mirror.
 #[derive(Clone, Debug)]
 pub struct AlterMirror {
-    /// The mirror's name.
     pub name: Arc<str>,
     /// What to do.
     pub operation: MirrorOperation,

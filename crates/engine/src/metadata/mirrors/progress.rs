@@ -32,7 +32,6 @@ pub struct TopicProgress {
 /// An epoch of the source in which a leader found its log to match.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckedEpoch {
-    /// The source's epoch.
     pub source: SourceEpoch,
     /// The leader's own epoch. A later leader may have another log.
     pub leader_epoch: LeaderEpoch,

@@ -21,7 +21,6 @@ const FORMER_SOURCES_MAX: usize = 32;
 /// Where a mirror's copies end.
 #[derive(Clone, Debug, Default)]
 pub struct Promotions {
-    /// The topics.
     pub topics: BTreeMap<TopicId, Promotion>,
     /// For a failover, the producers of each topic whose last transactions may be incomplete.
     pub recent_producers: BTreeMap<TopicId, BTreeSet<i64>>,

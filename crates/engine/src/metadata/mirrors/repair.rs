@@ -42,7 +42,6 @@ pub struct LogBounds {
     pub copy_start: Offset,
     /// The log end offset on this cluster.
     pub copy_end: Offset,
-    /// The source's log start offset.
     pub source_start: Offset,
     /// The source's high watermark.
     pub source_end: Offset,

@@ -20,16 +20,13 @@ use crate::metadata::record::Resource;
 use crate::metadata::topics::{NewPartitions, NewTopic};
 use crate::mirror::copied_settings;
 
-/// A topic of the source.
 #[derive(Clone, Debug)]
 pub struct SourceTopic {
-    /// The name.
     pub name: String,
     /// The topic ID; zero if the source has none.
     pub id: TopicId,
     /// The number of partitions.
     pub partitions: i32,
-    /// The replication factor.
     pub replication_factor: i16,
     /// The effective settings.
     pub settings: SourceSettings,
@@ -57,9 +54,7 @@ impl SourceTopic {
 pub struct TopicSync {
     /// The mirror's name.
     pub name: Arc<str>,
-    /// The source's cluster ID.
     pub source_cluster_id: Arc<str>,
-    /// The topics.
     pub topics: Vec<SourceTopic>,
     /// The ACLs for those that are new.
     pub acls: SourceAcls,

@@ -19,9 +19,7 @@ use super::change::{PartitionChangeBuilder, is_live};
 /// A leader's proposal for one partition's ISR.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AlterPartition {
-    /// The topic ID.
     pub topic_id: TopicId,
-    /// The partition index.
     pub index: i32,
     /// The leader epoch known to the sender.
     pub leader_epoch: LeaderEpoch,
@@ -56,7 +54,6 @@ pub enum AlterPartitionError {
     /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch {
-        /// The current leader epoch.
         current: LeaderEpoch,
     },
     /// Maps to `INVALID_UPDATE_VERSION`.

@@ -17,7 +17,6 @@ use super::change::{PartitionChangeBuilder, is_live};
 /// A planned change of one partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Handover {
-    /// The topic ID.
     pub topic_id: TopicId,
     /// The partition index.
     pub index: i32,
@@ -30,7 +29,6 @@ pub struct Handover {
 /// A handover that the leader is asked to prepare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandoverAttempt {
-    /// The handover.
     pub handover: Handover,
     /// The leader's confirmation holds only in this partition epoch.
     pub partition_epoch: i32,

@@ -22,7 +22,6 @@ use super::change::{PartitionChangeBuilder, is_live};
 /// A replica that leaves the ISR once its broker confirms that another broker leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PendingIsrRemoval {
-    /// The topic ID.
     pub topic_id: TopicId,
     /// The partition index.
     pub index: i32,

@@ -18,7 +18,6 @@ use super::super::record::Record;
 /// A leader's request to commit its partition's manifest pointer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CommitTier {
-    /// The topic ID.
     pub topic_id: TopicId,
     /// The partition index.
     pub index: i32,
@@ -45,7 +44,6 @@ pub enum CommitTierError {
     /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch {
-        /// The current leader epoch.
         current: LeaderEpoch,
     },
     /// Maps to `INVALID_UPDATE_VERSION`.

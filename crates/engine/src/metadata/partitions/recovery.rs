@@ -24,9 +24,7 @@ use config::Settings;
 /// The offset range and leader epochs of one replica's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogSummary {
-    /// The log start offset.
     pub start: Offset,
-    /// The log end offset.
     pub end: Offset,
     /// The leader epochs of its most recent records.
     pub epochs: Epochs,

@@ -20,10 +20,8 @@ use super::{
     count_occurrences,
 };
 
-/// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// The topic name.
     pub name: String,
     /// The number of partitions, or -1 for `num.partitions`.
     pub partitions: i32,
@@ -49,11 +47,9 @@ pub struct Assignment {
 /// A topic that was created or, with `validate_only`, would be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// The topic ID.
     pub id: TopicId,
     /// The number of partitions.
     pub partitions: i32,
-    /// The replication factor.
     pub replication_factor: i16,
     /// All of the topic's settings (from version 5, KIP-525).
     pub configs: Vec<ConfigDescription>,
@@ -74,7 +70,6 @@ pub enum CreateTopicError {
     /// Maps to `TOPIC_ALREADY_EXISTS`.
     #[error("topic {name} already exists")]
     AlreadyExists {
-        /// The topic name.
         name: String,
     },
     /// Maps to `INVALID_PARTITIONS`.

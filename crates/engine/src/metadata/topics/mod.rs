@@ -43,7 +43,6 @@ pub enum TopicRef {
 pub struct TooManyPartitions {
     /// The resulting number of partitions.
     pub found: usize,
-    /// The limit.
     pub limit: usize,
     /// Advice for the user.
     pub hint: &'static str,

@@ -19,7 +19,6 @@ use crate::metadata::record::{Record, Resource};
 /// A request to undelete a topic.
 #[derive(Clone, Debug, Default)]
 pub struct Undelete {
-    /// The topic ID.
     pub id: TopicId,
     /// The name under which it returns.
     pub name: Arc<str>,
@@ -72,7 +71,6 @@ pub enum UndeleteError {
 }
 
 impl TopicDeletion<'_> {
-    /// Undeletes a topic.
     pub fn undelete_topic(
         &self,
         request: &Undelete,
