@@ -62,28 +62,6 @@ impl Admin {
         Ok(features.iter().any(|it| it.name == "klamm.metadata.version"))
     }
 
-    /// Whether the cluster records what its operator intends: an owner's memory, reset tokens, and scaling.
-    pub async fn records_intent(&self) -> Result<bool, Error> {
-        Ok(self.metadata_level().await? >= Some(11))
-    }
-
-    /// Removes the accepted hazards if they hold up no cut-over yet.
-    pub async fn omit_unknown_hazards(
-        &self,
-        spec: &mut wire::mirror::MirrorSpec,
-    ) -> Result<(), Error> {
-        if !spec.accepted.is_empty() && self.metadata_level().await? < Some(12) {
-            spec.accepted.clear();
-        }
-        Ok(())
-    }
-
-    async fn metadata_level(&self) -> Result<Option<i16>, Error> {
-        let features = self.api_versions().await?.finalized_features;
-        let feature = features.iter().find(|it| it.name == "klamm.metadata.version");
-        Ok(feature.map(|it| it.max_version_level))
-    }
-
     async fn api_versions(&self) -> Result<ApiVersionsResponse, Error> {
         let request = ApiVersionsRequest {
             client_software_name: Str::from_static("klamm"),
@@ -102,7 +80,6 @@ impl Admin {
         &self,
         feature: &str,
         level: i16,
-
         validate_only: bool,
     ) -> Result<(), Error> {
         let update = FeatureUpdateKey {
