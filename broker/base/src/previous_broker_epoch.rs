@@ -7,13 +7,13 @@
 //! holds after a disk error, because the kernel marks pages that it failed to write as clean.
 //!
 //! ```text
-//! write_pending(previous epoch, incarnation) ─▶ register ─▶ open the logs
+//! write_pending(previous epoch, process_id) ─▶ register ─▶ open the logs
 //!                                            ─▶ write_registered(new epoch) ─▶ serve
 //! ```
 //!
 //! A registration is committed before the broker learns of it. A broker that is killed before it
 //! stores the new epoch could report only the old one, and would be treated as having lost data. It
-//! therefore stores its incarnation ID before registering. The next process reuses that ID and gets
+//! therefore stores its random process ID before registering. The next process reuses that ID and gets
 //! the same epoch again.
 
 use std::io;
@@ -29,13 +29,13 @@ const FILE: &str = storage::LogDir::BROKER_EPOCH_FILE;
 pub struct PreviousBrokerEpoch {
     /// The broker epoch under which the logs are complete, or -1 if they may have lost data.
     pub epoch: i64,
-    /// The incarnation ID of the last process, if it died before storing the result of its
+    /// The process ID of the last process, if it died before storing the result of its
     /// registration.
-    pub incarnation: Option<Uuid>,
+    pub process_id: Option<Uuid>,
 }
 
 impl PreviousBrokerEpoch {
-    const NONE: Self = Self { epoch: -1, incarnation: None };
+    const NONE: Self = Self { epoch: -1, process_id: None };
 }
 
 /// Reads the previous broker epoch in `dir`. It is -1 unless the shutdown was clean or the boot ID
@@ -52,7 +52,7 @@ pub fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> PreviousBrokerEpoch
     if was_clean || is_same_boot {
         return PreviousBrokerEpoch {
             epoch,
-            incarnation: lines.next().and_then(|line| line.parse().ok()),
+            process_id: lines.next().and_then(|line| line.parse().ok()),
         };
     }
     tracing::warn!(
@@ -70,10 +70,10 @@ pub fn remove(disk: &dyn Disk, dir: &Path) {
     }
 }
 
-/// Records that the broker is about to register as `incarnation`, with logs that are complete under
+/// Records that the broker is about to register as `process_id`, with logs that are complete under
 /// `epoch`.
-pub fn write_pending(disk: &dyn Disk, dir: &Path, epoch: i64, incarnation: Uuid) -> io::Result<()> {
-    write(disk, dir, epoch, &format!("{incarnation}\n"))
+pub fn write_pending(disk: &dyn Disk, dir: &Path, epoch: i64, process_id: Uuid) -> io::Result<()> {
+    write(disk, dir, epoch, &format!("{process_id}\n"))
 }
 
 /// Stores the epoch of a new registration.

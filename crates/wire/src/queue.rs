@@ -203,7 +203,7 @@ impl JobCounts {
 
 /// The other names and ids under which dead letters can refer to a topic's records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Lineage {
+pub struct Provenance {
     /// Whether a mirror is copying the topic.
     pub is_read_only: bool,
     /// The id of the topic that it was last copied from, or zero.
@@ -218,13 +218,13 @@ pub struct Lineage {
     pub lost_from: Vec<i64>,
 }
 
-impl Lineage {
+impl Provenance {
     /// Whether the record at this position is a copy.
     pub fn is_copy(&self, partition: i32, offset: i64) -> bool {
         self.copied_ends.get(partition as usize).is_some_and(|end| offset < *end)
     }
 
-    /// Encodes the lineage.
+    /// Encodes the provenance.
     ///
     /// # Panics
     /// If a name is far too long for a topic.
@@ -242,7 +242,7 @@ impl Lineage {
         self.lost_from.iter().for_each(|offset| w.i64(*offset));
     }
 
-    /// Decodes a lineage.
+    /// Decodes a provenance.
     pub fn read(r: &mut Reader) -> Result<Self, DecodeError> {
         Ok(Self {
             is_read_only: r.i8()? != 0,

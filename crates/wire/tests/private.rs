@@ -179,7 +179,7 @@ fn tags_have_the_released_numbers() {
         (Tag::Untried, 10_004),
         (Tag::Drift, 10_000),
         (Tag::CachedBatches, 10_005),
-        (Tag::Lineage, 10_006),
+        (Tag::Provenance, 10_006),
         (Tag::TraceContext, 10_000),
         (Tag::Health, 10_011),
         (Tag::Demotion, 10_001),

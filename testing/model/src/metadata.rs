@@ -31,12 +31,12 @@ impl Metadata {
         let mut image = Image::default();
         for node in nodes {
             let epoch = node.process.as_ref().map_or(-1, |process| process.epoch);
-            let Registration { id, incarnation, directory, listeners, rack, features, .. } =
+            let Registration { id, process_id, directory, listeners, rack, features, .. } =
                 registration(node, epoch);
             let (fenced, in_controlled_shutdown, cordoned) = (false, false, false);
             let broker = Broker {
                 epoch,
-                incarnation,
+                process_id,
                 directory,
                 listeners,
                 rack,
@@ -215,10 +215,10 @@ fn drop_old_leader(previous: &Partition, next: &mut Partition) {
 }
 
 /// Builds a broker's registration request.
-fn registration(node: &Node, incarnation: i64) -> Registration {
+fn registration(node: &Node, process_id: i64) -> Registration {
     Registration {
         id: node.id,
-        incarnation: wire::Uuid(i128::from(incarnation).to_be_bytes()),
+        process_id: wire::Uuid(i128::from(process_id).to_be_bytes()),
         directory: wire::Uuid([node.disk.directory; 16]),
         listeners: vec!["PLAINTEXT://broker:9092".parse().expect("the listener is valid")],
         rack: None,

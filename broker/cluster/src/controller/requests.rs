@@ -51,7 +51,7 @@ impl ControllerRequest for BrokerRegistrationRequest {
         });
         let registration = Registration {
             id,
-            incarnation: self.incarnation_id,
+            process_id: self.incarnation_id,
             directory: self.log_dirs.first().copied().unwrap_or(Uuid::ZERO),
             listeners: listeners.collect(),
             rack: self.rack.as_deref().map(Into::into),

@@ -37,8 +37,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// all threads.
 pub struct BrokerLifecycle {
     pub node: Arc<Node>,
-    /// The incarnation id with which this process registers.
-    incarnation: Uuid,
+    /// The process ID with which this process registers.
+    process_id: Uuid,
     epoch: AtomicI64,
     /// Whether the disk is too full for new partitions.
     is_nearly_full: AtomicBool,
@@ -67,11 +67,11 @@ pub struct BrokerStatus {
 }
 
 impl BrokerLifecycle {
-    pub fn new(node: Arc<Node>, incarnation: Uuid) -> Self {
+    pub fn new(node: Arc<Node>, process_id: Uuid) -> Self {
         Self {
             lease: LeaderLease::new(Arc::clone(&node)),
             node,
-            incarnation,
+            process_id,
             epoch: AtomicI64::new(-1),
             is_nearly_full: AtomicBool::new(false),
             contact_until_ms: AtomicU64::new(0),
@@ -294,7 +294,7 @@ fn registration_request(
     BrokerRegistrationRequest {
         broker_id: lifecycle.node.id.0,
         cluster_id: Str::from(&*lifecycle.node.cluster_id),
-        incarnation_id: lifecycle.incarnation,
+        incarnation_id: lifecycle.process_id,
         listeners: listeners.collect(),
         features: features.collect(),
         rack: info.rack.as_deref().map(Str::from),
@@ -374,10 +374,10 @@ async fn register_again(
     let world = &lifecycle.node.world;
     // The logs are open, so they are complete as of this process's last epoch.
     (info.previous_epoch, info.is_older_copy) = (lifecycle.epoch(), false);
-    let (previous_epoch, incarnation) = (info.previous_epoch, lifecycle.incarnation);
+    let (previous_epoch, process_id) = (info.previous_epoch, lifecycle.process_id);
     let (disk, dir) = (Arc::clone(&world.disk), data_dir.to_owned());
     let write =
-        move || previous_broker_epoch::write_pending(&*disk, &dir, previous_epoch, incarnation);
+        move || previous_broker_epoch::write_pending(&*disk, &dir, previous_epoch, process_id);
     blocking(&*world.tasks, Pool::Flush, write).await?;
     let epoch = register(lifecycle, channel, info).await.map_err(io::Error::other)?;
     let (disk, dir) = (Arc::clone(&world.disk), data_dir.to_owned());

@@ -36,7 +36,7 @@ pub(super) struct OpenDisk {
     /// The broker epoch under which the logs are complete, or -1.
     pub(super) previous_epoch: i64,
     /// The ID with which this process registers.
-    pub(super) incarnation: Uuid,
+    pub(super) process_id: Uuid,
 }
 
 /// Whether a node that has stopped has decided to give up its metadata, and rejoins by itself when
@@ -145,12 +145,12 @@ fn prepare(
     let stamps = DiskStamps::open(world, &log_dir, data_dir.directory).map_err(io_error(path))?;
     let journal_damage = journal::check_replay(&log_dir);
     let previous = previous_broker_epoch::read(disk, path, log_dir.was_clean());
-    let incarnation = previous.incarnation.unwrap_or_else(|| {
+    let process_id = previous.process_id.unwrap_or_else(|| {
         let mut id = Uuid::ZERO;
         world.rng.fill("incarnation", &mut id.0);
         id
     });
-    previous_broker_epoch::write_pending(disk, path, previous.epoch, incarnation)
+    previous_broker_epoch::write_pending(disk, path, previous.epoch, process_id)
         .map_err(StartError::BrokerEpoch)?;
     let stamps = Arc::new(stamps);
     Ok(OpenDisk {
@@ -159,7 +159,7 @@ fn prepare(
         log_dir,
         journal_damage,
         previous_epoch: previous.epoch,
-        incarnation,
+        process_id,
     })
 }
 

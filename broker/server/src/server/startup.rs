@@ -162,7 +162,7 @@ async fn run(
         Ok(count) => count,
     };
     let (node, quorum, quorum_ref) = start.open_quorum(&disk, shard_count, security, peers).await?;
-    let OpenDisk { data_dir, log_dir, journal_damage, previous_epoch, incarnation, .. } = disk;
+    let OpenDisk { data_dir, log_dir, journal_damage, previous_epoch, process_id, .. } = disk;
     node.security.start_reloading(&node.supervisor);
     super::authentication::watch_credentials(&node);
     let world = &node.world;
@@ -179,7 +179,7 @@ async fn run(
         &broker,
         &logs.scheduler,
     );
-    let broker_lifecycle = Arc::new(BrokerLifecycle::new(Arc::clone(&node), incarnation));
+    let broker_lifecycle = Arc::new(BrokerLifecycle::new(Arc::clone(&node), process_id));
     let (inboxes, routers) = inboxes(shard_count);
     let replicas = routers.replicas.clone();
 

@@ -6,7 +6,7 @@ use std::fmt;
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::DescribeConfigsResourceResult;
 use wire::incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
-use wire::queue::Lineage;
+use wire::queue::Provenance;
 use wire::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, Str, Tag, TaggedFields};
 
 use super::Admin;
@@ -172,13 +172,13 @@ impl Admin {
         Ok(result.configs.into_iter().map(config_entry).collect())
     }
 
-    /// Returns a topic's lineage. It is empty if the brokers do not report one.
-    pub async fn lineage(&self, topic: &str) -> Result<Lineage, Error> {
+    /// Returns a topic's provenance. It is empty if the brokers do not report one.
+    pub async fn provenance(&self, topic: &str) -> Result<Provenance, Error> {
         let result = self
             .describe_resource(
                 &ConfigResource::Topic(topic.into()),
                 false,
-                TaggedFields::flag(Tag::Lineage),
+                TaggedFields::flag(Tag::Provenance),
             )
             .await?;
         let malformed = |source| Error::MalformedResponse {
@@ -186,7 +186,11 @@ impl Admin {
             api: wire::ApiKey::DescribeConfigs,
             source,
         };
-        Ok(result.unknown.read(Tag::Lineage, Lineage::read).map_err(malformed)?.unwrap_or_default())
+        Ok(result
+            .unknown
+            .read(Tag::Provenance, Provenance::read)
+            .map_err(malformed)?
+            .unwrap_or_default())
     }
 
     async fn describe_resource(

@@ -276,10 +276,10 @@ pub(super) fn format_partition(partition: &Partition) -> String {
     parts.join("/")
 }
 
-pub(super) fn registration(id: i32, incarnation: u8) -> Registration {
+pub(super) fn registration(id: i32, process_id: u8) -> Registration {
     Registration {
         id: BrokerId(id),
-        incarnation: wire::Uuid([incarnation; 16]),
+        process_id: wire::Uuid([process_id; 16]),
         listeners: vec![format!("PLAINTEXT://host-{id}:9092").parse().unwrap()],
         directory: wire::Uuid([id.to_be_bytes()[3]; 16]),
         rack: None,
@@ -310,7 +310,7 @@ enum Event {
     Grow { name: String, count: i32 },
     Replace { name: String, key: String, value: String },
     Patch { name: String, operation: ConfigOperation, key: String, value: Option<String> },
-    Restart { id: i32, incarnation: u8, logs_complete: bool, has_new_disk: bool },
+    Restart { id: i32, process_id: u8, logs_complete: bool, has_new_disk: bool },
     Heartbeat { id: i32, want_fence: bool, want_shut_down: bool },
     Fence { id: i32, fenced: bool },
     Unregister { id: i32 },
@@ -361,9 +361,9 @@ fn event() -> impl Strategy<Value = Event> {
         1 => (name(), operation, key(), prop::option::of(value()))
             .prop_map(|(name, operation, key, value)| Event::Patch { name, operation, key, value }),
         1 => (brokers(), 1..4u8, any::<bool>(), any::<bool>()).prop_map(
-            |(id, incarnation, logs_complete, has_new_disk)| Event::Restart {
+            |(id, process_id, logs_complete, has_new_disk)| Event::Restart {
                 id,
-                incarnation,
+                process_id,
                 logs_complete,
                 has_new_disk
             }
@@ -435,10 +435,10 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
                 controller.configs().incremental_alter_configs(vec![request], false)
             });
         }
-        Event::Restart { id, incarnation, logs_complete, has_new_disk } => {
+        Event::Restart { id, process_id, logs_complete, has_new_disk } => {
             let previous_epoch =
                 cluster.image.broker(BrokerId(id)).map_or(-1, |broker| broker.epoch);
-            let mut request = registration(id, incarnation);
+            let mut request = registration(id, process_id);
             request.previous_epoch = if logs_complete { previous_epoch } else { -1 };
             request.directory.0[0] = u8::from(has_new_disk);
             cluster.run(|controller| controller.brokers().register_broker(request)).unwrap();

@@ -75,7 +75,7 @@ pub(crate) enum Event {
 /// An ISR proposal in flight to the controller.
 struct PendingProposal {
     leader: BrokerId,
-    incarnation: u64,
+    process_id: u64,
     broker_epoch: i64,
     request: AlterPartition,
     /// Whether the leader is still waiting for the response.
@@ -320,9 +320,9 @@ impl Cluster {
         // A leader sends its next proposal only after a response or a timeout.
         let node = &self.nodes[node_index];
         let is_pending = |pending: &PendingProposal| {
-            let incarnation = node.process.as_ref().map(|process| process.incarnation);
+            let process_id = node.process.as_ref().map(|process| process.process_id);
             pending.is_awaited
-                && (pending.leader, Some(pending.incarnation)) == (node.id, incarnation)
+                && (pending.leader, Some(pending.process_id)) == (node.id, process_id)
         };
         if self.proposals.iter().any(is_pending) {
             return;
@@ -338,7 +338,7 @@ impl Cluster {
         };
         self.proposals.push(PendingProposal {
             leader: self.nodes[node_index].id,
-            incarnation: process.incarnation,
+            process_id: process.process_id,
             broker_epoch: process.broker_epoch.unwrap_or(-1),
             request,
             is_awaited: true,
@@ -414,7 +414,7 @@ impl Cluster {
         let is_awaited = std::mem::take(&mut pending.is_awaited);
         let Some(process) = &mut self.nodes[leader].process else { return };
         let Role::Leader(leader_state) = &mut process.role else { return };
-        if is_awaited && process.incarnation == pending.incarnation {
+        if is_awaited && process.process_id == pending.process_id {
             match response {
                 Some(is_applied) => leader_state.on_proposal_response(is_applied),
                 None if self.fault == Fault::TreatsTimeoutAsRejection => {
@@ -426,10 +426,10 @@ impl Cluster {
     }
 
     fn start(&mut self, node_index: usize) {
-        let incarnation = self.next_id();
+        let process_id = self.next_id();
         let process = &mut self.nodes[node_index].process;
         process.get_or_insert_with(|| Process {
-            incarnation,
+            process_id,
             broker_epoch: None,
             image: Image::default(),
             applied: 0,
@@ -449,7 +449,7 @@ impl Cluster {
         let registered_epoch = self.image.broker(id).map_or(-1, |broker| broker.epoch);
         let registration = Registration {
             id,
-            incarnation: wire::Uuid(u128::from(process.incarnation).to_be_bytes()),
+            process_id: wire::Uuid(u128::from(process.process_id).to_be_bytes()),
             directory: wire::Uuid([node.disk.directory; 16]),
             listeners: vec![format!("PLAINTEXT://host-{id}:9092").parse().unwrap()],
             rack: None,

@@ -72,7 +72,7 @@ impl Disk {
 pub(crate) struct Fetch {
     pub(crate) from: BrokerId,
     pub(crate) to: BrokerId,
-    pub(crate) incarnation: u64,
+    pub(crate) process_id: u64,
     pub(crate) broker_epoch: i64,
     leader_epoch: LeaderEpoch,
     offset: Offset,
@@ -96,7 +96,7 @@ pub(crate) enum Role {
 
 /// A running broker.
 pub(crate) struct Process {
-    pub(crate) incarnation: u64,
+    pub(crate) process_id: u64,
     /// The broker epoch, once the process has registered.
     pub(crate) broker_epoch: Option<i64>,
     /// The metadata that the process has applied so far.
@@ -207,7 +207,7 @@ impl Node {
         follower.may_fetch(now).then_some(Fetch {
             from: self.id,
             to: process.partition.as_ref()?.leader?,
-            incarnation: process.incarnation,
+            process_id: process.process_id,
             broker_epoch: process.broker_epoch?,
             leader_epoch: follower.leader_epoch(),
             offset: self.disk.end(),
@@ -263,8 +263,8 @@ impl Node {
         let (end, local_high_watermark) = (self.disk.end(), self.disk.high_watermark);
         let Some(process) = &mut self.process else { return };
         let Role::Follower(follower) = &mut process.role else { return };
-        let requested = (fetch.incarnation, fetch.leader_epoch, fetch.offset);
-        if requested != (process.incarnation, follower.leader_epoch(), end) {
+        let requested = (fetch.process_id, fetch.leader_epoch, fetch.offset);
+        if requested != (process.process_id, follower.leader_epoch(), end) {
             return;
         }
         match follower.on_response(

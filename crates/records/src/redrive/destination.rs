@@ -9,7 +9,7 @@ use wire::ErrorCode;
 use wire::record::{BatchBuilder, Codec};
 
 use super::Options;
-use super::source::lineage;
+use super::source::provenance;
 use crate::dead_letter::header;
 use crate::position::find_topic;
 use crate::{Error, ProblemKind};
@@ -44,7 +44,7 @@ impl Destination {
         let metadata = find_topic(admin, name).await?;
         // Progress that is stored on a standby no longer follows the source's.
         for name in [name, &options.dead_letter_topic] {
-            if lineage(admin, name).await?.is_read_only {
+            if provenance(admin, name).await?.is_read_only {
                 return Err(Error::with_hint(
                     ProblemKind::Refused,
                     format!("topic {name} is a mirror's read-only copy"),
@@ -84,7 +84,7 @@ impl Destination {
         };
         Ok(Self {
             topic_id: metadata.id,
-            loss_mark: lineage(admin, name).await?.loss_mark,
+            loss_mark: provenance(admin, name).await?.loss_mark,
             partitions: metadata.partitions.len().max(1) as u32,
             may_be_compacted: policy.is_none() && !options.allow_compacted,
             is_compacted,

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use client::partitioner::murmur2;
 use wire::Uuid;
 use wire::position::{Loss, Position, Validity};
-use wire::queue::Lineage;
+use wire::queue::Provenance;
 
 use super::ranges::{Ranges, decode_numbers, encode_numbers};
 
 /// Starts a receipt in the stored progress. No topic name has this character.
 pub(super) const RECEIPT_PREFIX: char = '@';
-/// What a [`Lineage`] has for a partition that has lost no records, or whose copy has no end yet.
+/// What a [`Provenance`] has for a partition that has lost no records, or whose copy has no end yet.
 const NO_OFFSET: i64 = i64::MAX;
 /// The room for the receipts of one dead-letter partition.
 const RECEIPTS_BYTES: usize = 1200;
@@ -64,7 +64,7 @@ pub(super) struct Receipt {
     pub(super) may_be_compacted: bool,
     /// The result of the last check. Unless the records were kept, the user has yet to decide on it.
     pub(super) presence: Presence,
-    /// The destination's [`Lineage::loss_mark`] before the first run.
+    /// The destination's [`Provenance::loss_mark`] before the first run.
     pub(super) loss_mark: i64,
     /// Whether partitions were left out for lack of room.
     pub(super) is_partial: bool,
@@ -79,9 +79,9 @@ impl Receipt {
 
     /// Judges a partition whose record cannot be compared, or was left out, by the history of the
     /// topic that is the destination now.
-    pub(super) fn infer(&self, index: i32, topic_id: Uuid, lineage: &Lineage) -> Presence {
+    pub(super) fn infer(&self, index: i32, topic_id: Uuid, provenance: &Provenance) -> Presence {
         let offset = self.last_records.get(&index).map(|it| it.offset);
-        let lost_from = lineage.lost_from.get(index as usize).filter(|it| **it != NO_OFFSET);
+        let lost_from = provenance.lost_from.get(index as usize).filter(|it| **it != NO_OFFSET);
         // The loss mark only shows whether some loss came after the run, so all losses are treated as one.
         let loss = lost_from.map(|end_offset| Loss { epoch: 0, end_offset: *end_offset });
         let position = Position {
@@ -92,12 +92,13 @@ impl Receipt {
         };
         let is_intact = position.check(self.topic_id, Some(loss)) == Validity::Valid;
         let is_kept = if topic_id == self.topic_id {
-            is_intact || lineage.loss_mark == self.loss_mark
+            is_intact || provenance.loss_mark == self.loss_mark
         } else {
-            let copied_end = lineage.copied_ends.get(index as usize).filter(|it| **it != NO_OFFSET);
+            let copied_end =
+                provenance.copied_ends.get(index as usize).filter(|it| **it != NO_OFFSET);
             // A loss after the promotion lowers that end. Without one, the records are there, because
             // a mirror copies the progress only after what was written before it.
-            lineage.source_id == self.topic_id
+            provenance.source_id == self.topic_id
                 && offset.zip(copied_end).map_or(is_intact, |(offset, end)| offset < *end)
         };
         if is_kept { Presence::Kept } else { Presence::Doubtful }
@@ -266,15 +267,15 @@ mod tests {
             (2, 1, 3, 7, [Kept, Doubtful]),
             (2, 0, 0, i64::MAX, [Doubtful, Doubtful]),
         ] {
-            let lineage = Lineage {
+            let provenance = Provenance {
                 source_id: Uuid([source; 16]),
                 copied_ends: vec![1_500_000_000; 2],
                 loss_mark,
                 lost_from: vec![lost_from; 2],
-                ..Lineage::default()
+                ..Provenance::default()
             };
-            let inferred = [0, 1].map(|index| receipt.infer(index, Uuid([id; 16]), &lineage));
-            assert_eq!(inferred, listed_and_left_out, "{id} {lineage:?}");
+            let inferred = [0, 1].map(|index| receipt.infer(index, Uuid([id; 16]), &provenance));
+            assert_eq!(inferred, listed_and_left_out, "{id} {provenance:?}");
         }
     }
 }

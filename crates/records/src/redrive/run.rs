@@ -15,7 +15,7 @@ use super::destination::{Destination, SendError};
 use super::losses::LossCheck;
 use super::progress::SKIPPED;
 use super::receipts::{Presence, Receipt, Written};
-use super::source::{Origin, Source, consumer_at, is_denied, lineage};
+use super::source::{Origin, Source, consumer_at, is_denied, provenance};
 use super::{Bounds, Letter, LetterState, NAMED_MAX, OnLoss, Options, Progress, Summary, Unsent};
 use crate::codec::{Decoded, Decoder, Part};
 use crate::dead_letter::{has_copy, header, is_added};
@@ -77,9 +77,9 @@ async fn former_progress(
     let Options { dead_letter_topic, topic, .. } = options;
     let mut former = Vec::new();
     for letters in
-        lineage(admin, dead_letter_topic).await?.former_names.iter().chain([dead_letter_topic])
+        provenance(admin, dead_letter_topic).await?.former_names.iter().chain([dead_letter_topic])
     {
-        for jobs in source.lineage.former_names.iter().chain([topic]) {
+        for jobs in source.provenance.former_names.iter().chain([topic]) {
             if letters != dead_letter_topic || jobs != topic {
                 former.push(Progress::load_former(admin, dead_letter_topic, letters, jobs).await?);
             }

@@ -9,7 +9,7 @@ use client::{
     Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicMetadata,
     TopicPartition,
 };
-use wire::queue::Lineage;
+use wire::queue::Provenance;
 use wire::{ErrorCode, Uuid};
 
 use super::receipts::{Presence, Receipt, Written};
@@ -45,7 +45,7 @@ pub(super) struct Source {
     name: String,
     /// `None` if the topic has been deleted.
     metadata: Option<TopicMetadata>,
-    pub(super) lineage: Lineage,
+    pub(super) provenance: Provenance,
     /// Why partitions are not read again in this run.
     unavailable: BTreeMap<i32, String>,
     /// The last read. Dead letters often refer to neighbouring records.
@@ -55,18 +55,18 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) async fn open(admin: &Admin, name: &str) -> Result<Self, Error> {
-        let (metadata, lineage) = match find_topic(admin, name).await {
+        let (metadata, provenance) = match find_topic(admin, name).await {
             // Its copies can still go to another topic.
             Err(Error::Found(Problem { kind: ProblemKind::NotFound, .. })) => {
-                (None, Lineage::default())
+                (None, Provenance::default())
             }
-            metadata => (Some(metadata?), lineage(admin, name).await?),
+            metadata => (Some(metadata?), provenance(admin, name).await?),
         };
         Ok(Self {
             cluster: admin.cluster().clone(),
             name: name.to_owned(),
             metadata,
-            lineage,
+            provenance,
             unavailable: BTreeMap::new(),
             originals: Vec::new(),
             sent: BTreeMap::new(),
@@ -76,12 +76,12 @@ impl Source {
     /// Whether this is the topic with that id, or a copy of it.
     fn has_id(&self, id: Uuid) -> bool {
         self.metadata.as_ref().is_some_and(|it| it.id == id)
-            || (id == self.lineage.source_id && !id.is_zero())
+            || (id == self.provenance.source_id && !id.is_zero())
     }
 
     /// Whether this is the receipt's destination under a new name.
     pub(super) fn was_renamed_since(&self, receipt: &Receipt) -> bool {
-        self.has_id(receipt.topic_id) && self.lineage.former_names.contains(&receipt.destination)
+        self.has_id(receipt.topic_id) && self.provenance.former_names.contains(&receipt.destination)
     }
 
     /// Looks for the records of an earlier run. A loss in one partition counts even if another cannot be read.
@@ -125,8 +125,8 @@ impl Source {
             }
         }
         let is_doubtful =
-            |index: &i32| receipt.infer(*index, topic.id, &self.lineage) == Presence::Doubtful;
-        if self.lineage.lost_from.is_empty() {
+            |index: &i32| receipt.infer(*index, topic.id, &self.provenance) == Presence::Doubtful;
+        if self.provenance.lost_from.is_empty() {
             if !uncompared.is_empty() && !is_expired {
                 failure.get_or_insert_with(|| Error::new(ProblemKind::Unreadable, "not all of them can be read, and the topic's past losses are not known without DescribeConfigs on Klamm"));
             }
@@ -186,8 +186,8 @@ impl Source {
 
     /// The same position under this cluster's topic id, if a mirror has copied the record.
     pub(super) fn local(&self, mut origin: Origin) -> Origin {
-        if origin.topic_id == Some(self.lineage.source_id)
-            && self.lineage.is_copy(origin.partition, origin.offset)
+        if origin.topic_id == Some(self.provenance.source_id)
+            && self.provenance.is_copy(origin.partition, origin.offset)
         {
             origin.topic_id = self.metadata.as_ref().map(|it| it.id);
         }
@@ -244,10 +244,10 @@ impl Source {
         let time: Option<i64> = header(letter, "timestamp");
         let is_foreign = self.metadata.as_ref().map(|it| it.id) != topic_id;
         let is_copy = is_foreign
-            && self.lineage.is_copy(partition, offset)
-            && (time.is_some() || topic_id == Some(self.lineage.source_id));
+            && self.provenance.is_copy(partition, offset)
+            && (time.is_some() || topic_id == Some(self.provenance.source_id));
         // A record that was lost here and copied back has a later epoch.
-        let may_have_returned = self.lineage.is_copy(partition, offset);
+        let may_have_returned = self.provenance.is_copy(partition, offset);
         let is_original = |record: &ConsumedRecord| match time {
             Some(time) if may_have_returned && record.timestamp == time => true,
             _ if !is_copy => record.leader_epoch <= leader_epoch,
@@ -312,11 +312,11 @@ impl Source {
     }
 }
 
-/// A topic's lineage, which is empty for a user without DescribeConfigs.
-pub(super) async fn lineage(admin: &Admin, topic: &str) -> Result<Lineage, Error> {
-    match admin.lineage(topic).await {
+/// A topic's provenance, which is empty for a user without DescribeConfigs.
+pub(super) async fn provenance(admin: &Admin, topic: &str) -> Result<Provenance, Error> {
+    match admin.provenance(topic).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-            Ok(Lineage::default())
+            Ok(Provenance::default())
         }
         result => Ok(result?),
     }

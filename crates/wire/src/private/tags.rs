@@ -83,8 +83,8 @@ tags! {
     FormerLink = 10_000 in
         describe_configs::request::DescribeConfigsResource,
         describe_configs::response::DescribeConfigsResult;
-    /// Asks for a topic's [`Lineage`](crate::queue::Lineage), and carries it.
-    Lineage = 10_006 in
+    /// Asks for a topic's [`Provenance`](crate::queue::Provenance), and carries it.
+    Provenance = 10_006 in
         describe_configs::request::DescribeConfigsResource,
         describe_configs::response::DescribeConfigsResult;
     /// Empty. A client that has only Describe on the topic then gets the settings that say how its

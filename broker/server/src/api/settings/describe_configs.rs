@@ -9,7 +9,7 @@ use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use wire::queue::Lineage;
+use wire::queue::Provenance;
 use wire::{
     DescribeConfigsRequest, DescribeConfigsResponse, ErrorCode, Message as _, Str, Tag,
     TaggedFields,
@@ -61,7 +61,7 @@ pub(crate) async fn handle(
             }),
         };
         let unknown =
-            lineage(&state, &requested).unwrap_or_else(|| former_link(&state, &requested));
+            provenance(&state, &requested).unwrap_or_else(|| former_link(&state, &requested));
         DescribeConfigsResult { unknown, ..resource_result(requested, described) }
     });
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
@@ -111,8 +111,8 @@ fn former_link(state: &State, requested: &DescribeConfigsResource) -> TaggedFiel
 }
 
 /// Tells a redrive, if it asks, what else dead letters may call a topic, and where it has lost records.
-fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<TaggedFields> {
-    if requested.resource_type != Resource::TOPIC || !requested.unknown.has(Tag::Lineage) {
+fn provenance(state: &State, requested: &DescribeConfigsResource) -> Option<TaggedFields> {
+    if requested.resource_type != Resource::TOPIC || !requested.unknown.has(Tag::Provenance) {
         return None;
     }
     let topic = state.image.topic(&requested.resource_name)?;
@@ -121,27 +121,28 @@ fn lineage(state: &State, requested: &DescribeConfigsResource) -> Option<TaggedF
         .iter()
         .flat_map(|history| &history.former_names)
         .filter(|former| former.name != topic.name);
-    let mut lineage = Lineage {
+    let mut provenance = Provenance {
         former_names: former.map(|former| former.name.to_string()).collect(),
-        ..Lineage::default()
+        ..Provenance::default()
     };
     for partition in &topic.partitions {
-        lineage.loss_mark += partition.truncation_epoch().map_or(0, |epoch| i64::from(epoch.0) + 1);
-        lineage.lost_from.push(partition.truncated_since(None).unwrap_or(i64::MAX));
+        provenance.loss_mark +=
+            partition.truncation_epoch().map_or(0, |epoch| i64::from(epoch.0) + 1);
+        provenance.lost_from.push(partition.truncated_since(None).unwrap_or(i64::MAX));
     }
     if let Some(link) = &topic.link {
-        lineage.is_read_only = link.promotion.is_none();
-        lineage.source_id = link.source_id;
-        lineage.copied_ends = match &link.promotion {
+        provenance.is_read_only = link.promotion.is_none();
+        provenance.source_id = link.source_id;
+        provenance.copied_ends = match &link.promotion {
             Some(promotion) if !promotion.ends.is_empty() => promotion.ends.clone(),
             // A copy that was deleted and undeleted has no known ends.
             _ => vec![i64::MAX; topic.partitions.len()],
         };
-        for (index, end) in (0..).zip(&mut lineage.copied_ends) {
+        for (index, end) in (0..).zip(&mut provenance.copied_ends) {
             *end = link.history.diverged_at.get(&index).map_or(*end, |at| *at.min(end));
         }
     }
-    Some(TaggedFields::with(Tag::Lineage, |w| lineage.write(w)))
+    Some(TaggedFields::with(Tag::Provenance, |w| provenance.write(w)))
 }
 
 /// Lets the operator tell a mirror's settings from drift.

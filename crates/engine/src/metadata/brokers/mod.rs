@@ -34,8 +34,8 @@ const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
     pub id: BrokerId,
-    /// The ID of this process, generated at startup.
-    pub incarnation: wire::Uuid,
+    /// The random ID of this process. Kafka calls it the incarnation ID.
+    pub process_id: wire::Uuid,
     /// The ID of the log directory, generated when it was created.
     pub directory: wire::Uuid,
     /// The advertised listeners.
@@ -83,9 +83,7 @@ impl Registration {
 pub enum RegisterBrokerError {
     /// Another running process has the same broker ID.
     #[error("broker {id} is already registered by another running process")]
-    Duplicate {
-        id: BrokerId,
-    },
+    Duplicate { id: BrokerId },
     /// The broker could not read records of a finalized feature level.
     #[error(
         "broker {id} does not support the finalized level {level} of {feature}; hint: upgrade the \
@@ -100,9 +98,7 @@ pub enum RegisterBrokerError {
     },
     /// The broker has no listeners, so it would be unreachable.
     #[error("broker {id} has no listeners")]
-    NoListeners {
-        id: BrokerId,
-    },
+    NoListeners { id: BrokerId },
     /// A dedicated controller is hidden from clients, so they could not reach its replicas.
     #[error(
         "node {id} holds replicas and cannot become a dedicated controller; hint: drain it first, \
@@ -123,9 +119,7 @@ pub enum UnregisterBrokerError {
     /// A running broker would register again. Until then, it would report high watermarks for
     /// partitions that other brokers lead.
     #[error("broker {id} is running; hint: stop it first")]
-    Running {
-        id: BrokerId,
-    },
+    Running { id: BrokerId },
 }
 
 /// A block of producer IDs for one broker to assign.
@@ -191,7 +185,7 @@ impl<'a> ClusterControl<'a> {
     ) -> Decision<Result<i64, RegisterBrokerError>> {
         let existing = self.image.broker(registration.id).map(|broker| &**broker);
         let has_same_disk = registration.has_same_disk(existing);
-        let Registration { id, incarnation, directory, listeners, rack, features, .. } =
+        let Registration { id, process_id, directory, listeners, rack, features, .. } =
             registration;
         let is_controller_only = registration.is_controller_only;
         if listeners.is_empty() {
@@ -206,7 +200,7 @@ impl<'a> ClusterControl<'a> {
             let feature = feature.into();
             return Decision::reply_only(Err(RegisterBrokerError::Feature { id, feature, level }));
         }
-        if let Some(existing) = existing.filter(|existing| existing.incarnation == incarnation) {
+        if let Some(existing) = existing.filter(|existing| existing.process_id == process_id) {
             let broker = Broker {
                 directory,
                 listeners,
@@ -233,7 +227,7 @@ impl<'a> ClusterControl<'a> {
             && existing.is_some_and(|existing| existing.epoch == registration.previous_epoch);
         let broker = Broker {
             epoch,
-            incarnation,
+            process_id,
             directory,
             listeners,
             rack,
@@ -486,9 +480,9 @@ mod tests {
     #[test]
     fn dedicated_controller_cannot_have_replicas() {
         let mut cluster = Cluster::with_brokers(2);
-        let controller_only = |id, incarnation| Registration {
+        let controller_only = |id, process_id| Registration {
             is_controller_only: true,
-            ..registration(id, incarnation)
+            ..registration(id, process_id)
         };
         let epoch = cluster.run(|c| c.brokers().register_broker(controller_only(3, 1))).unwrap();
         cluster.heartbeat(3);

@@ -102,7 +102,7 @@ fn cluster_records() {
 fn registrations() {
     let mut broker = Broker {
         epoch: 9,
-        incarnation: Uuid([1; 16]),
+        process_id: Uuid([1; 16]),
         directory: Uuid([2; 16]),
         listeners: vec![Listener { name: "L".into(), host: "h".into(), port: 9092 }],
         rack: Some("r".into()),

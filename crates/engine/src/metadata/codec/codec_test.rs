@@ -60,9 +60,9 @@ fn broker() -> impl Strategy<Value = Broker> {
         .prop_map(|(name, min, max)| SupportedFeature { name: name.into(), min, max });
     let rack_and_features = (prop::option::of(".*"), prop::collection::vec(feature, 0..3));
     (any::<i64>(), ids, listeners, rack_and_features, any::<[bool; 4]>()).prop_map(
-        |(epoch, [incarnation, directory], listeners, (rack, features), flags)| Broker {
+        |(epoch, [process_id, directory], listeners, (rack, features), flags)| Broker {
             epoch,
-            incarnation: wire::Uuid(incarnation),
+            process_id: wire::Uuid(process_id),
             directory: wire::Uuid(directory),
             listeners,
             rack: rack.map(Into::into),

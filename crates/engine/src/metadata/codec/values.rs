@@ -26,7 +26,7 @@ use crate::tier::ManifestPointer;
 // Brokers.
 fields!(Broker {
     epoch,
-    incarnation,
+    process_id,
     directory,
     listeners,
     rack,

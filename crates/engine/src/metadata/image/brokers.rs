@@ -16,7 +16,7 @@ pub struct Broker {
     /// older epoch are rejected.
     pub epoch: i64,
     /// The ID of the broker's process, generated at startup.
-    pub incarnation: wire::Uuid,
+    pub process_id: wire::Uuid,
     /// The ID of the log directory, generated when it was created. A different ID means a different
     /// disk, without the previous logs.
     pub directory: wire::Uuid,

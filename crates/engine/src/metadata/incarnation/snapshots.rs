@@ -53,8 +53,8 @@ impl IncarnationControl<'_> {
     /// epoch, which the lost history may have used too.
     fn stopped_brokers(&self, change: fn(Broker) -> Broker) -> impl Iterator<Item = Record> {
         self.image.brokers().map(move |(id, broker)| {
-            let incarnation = wire::Uuid::ZERO;
-            let broker = change(Broker { fenced: true, incarnation, ..Broker::clone(broker) });
+            let process_id = wire::Uuid::ZERO;
+            let broker = change(Broker { fenced: true, process_id, ..Broker::clone(broker) });
             Record::RegisterBroker { id, broker }
         })
     }

@@ -31,7 +31,7 @@ fn describe_reveals_only_how_records_are_encoded() {
         allow(cluster, Operation::Describe, ResourceType::Topic, "orders").await;
         assert_eq!(describe(&[]).await.error_code, denied);
 
-        let result = describe(&[Tag::Lineage, Tag::Encoding]).await;
+        let result = describe(&[Tag::Provenance, Tag::Encoding]).await;
         assert_eq!(result.configs.len(), 5);
         assert!(
             result
