@@ -2,12 +2,11 @@
 //!
 //! | Where | Work | Module |
 //! | --- | --- | --- |
-//! | Each partition's leader | Fetches from the source and appends | `leaders`, `copier`, `epochs`, `fetcher` |
+//! | Each partition's leader | Fetches from the source and appends | `leaders`, `copier`, `epochs` |
 //! | The active controller | Topics, settings, groups, ACLs, schemas, lag and promotions | `supervisor` |
 
 mod copier;
 mod epochs;
-mod fetcher;
 mod leaders;
 mod source;
 mod status;

@@ -51,9 +51,7 @@ pub enum Event {
         epoch: i64,
     },
     /// A broker's address refused a connection.
-    ConnectionRefused {
-        id: BrokerId,
-    },
+    ConnectionRefused { id: BrokerId },
     /// A broker whose session expired has been fenced, or is no longer registered.
     Fenced {
         id: BrokerId,

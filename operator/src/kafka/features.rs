@@ -63,7 +63,7 @@ pub(crate) async fn finalize(admin: &Admin, level: i16) -> Result<(), AdminError
         let target =
             if name == METADATA_VERSION { Some(level) } else { pending_level_of(&feature) };
         if let Some(target) = target {
-            admin.update_feature(&name, target,  false).await?;
+            admin.update_feature(&name, target, false).await?;
         }
     }
     Ok(())

@@ -9,8 +9,8 @@ use crate::rust_layout::{body, is_function, without_visibility};
 /// The types that have a row of their own, each with its crate.
 const WATCHED_TYPES: [(&str, &str); 4] = [
     ("crates/storage", "PartitionLog"),
-    ("broker", "Partition"),
-    ("broker", "TieredStorage"),
+    ("broker/replicas", "Partition"),
+    ("broker/tier", "TieredStorage"),
     ("crates/engine", "Controller"),
 ];
 const LONG_FUNCTION_LINES: usize = 70;

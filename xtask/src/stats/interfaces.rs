@@ -37,9 +37,10 @@ pub(super) fn rows(files: &[File]) -> Vec<Row> {
     let alerts: usize = rules.map(|it| it.text.matches("- alert: ").count()).sum();
     let is_private_api =
         |it: &&File| it.path.starts_with("crates/wire/specs/") && it.path.ends_with("Request.json");
-    let levels = constants(text("crates/engine/src/metadata/features.rs"), "i16");
-    let levels = levels.filter(|(name, _)| name.starts_with("LEVEL_"));
-    let level: Option<u16> = levels.filter_map(|(_, value)| value.parse().ok()).max();
+    let features = text("crates/engine/src/metadata/features.rs");
+    let levels = features.split_once("name: METADATA_VERSION, levels: ").map(|(_, rest)| rest);
+    let highest = levels.and_then(|it| it.split_once("..=")?.1.split(' ').next());
+    let level = highest.and_then(|it| it.parse::<u16>().ok());
     let file_names = product(|path| DATA_DIRECTORY_CODE.iter().any(|it| path.contains(it)))
         .flat_map(|code| constants(code, "&str"))
         .filter(|(_, value)| !value.contains([' ', '/']));
@@ -51,7 +52,7 @@ pub(super) fn rows(files: &[File]) -> Vec<Row> {
         row("Doctor findings", findings.collect::<BTreeSet<_>>().len()),
         row("Alerts", alerts),
         row("Private APIs", files.iter().filter(is_private_api).count()),
-        row("Metadata level", level.unwrap_or(0)),
+        row("Metadata level", level.map_or("-".to_owned(), |it| it.to_string())),
         row("Data directory names and suffixes", file_names.count()),
     ]
 }

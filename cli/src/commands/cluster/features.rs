@@ -113,7 +113,7 @@ async fn finalize_feature(
         Failure::new(format!("no level of {feature} is supported by all brokers"))
             .hint("list the supported levels with `klamm cluster features`")
     })?;
-    admin.update_feature(feature, level,  args.dry_run).await?;
+    admin.update_feature(feature, level, args.dry_run).await?;
     if let Some(warning) = held_back(feature, &description)
         && args.level.is_none()
     {

@@ -12,8 +12,6 @@ mod call;
 pub mod configs;
 pub mod credentials;
 pub mod features;
-mod group_survey;
-mod group_types;
 pub mod groups;
 pub mod maintenance;
 pub mod mirrors;
@@ -35,8 +33,8 @@ pub use brokers::{BrokerDescription, ClusterDescription, LogDirDescription};
 pub use configs::{ConfigEntry, ConfigResource, ConfigSource, Synonym};
 pub use credentials::{CredentialInfo, NewCredential};
 pub use features::FeatureDescription;
-pub use group_survey::{REQUESTS_AT_ONCE, SurveyedGroup};
-pub use group_types::GroupKind;
+pub use groups::kinds::GroupKind;
+pub use groups::survey::{REQUESTS_AT_ONCE, SurveyedGroup};
 pub use groups::{GroupDescription, GroupListing, GroupReset, MemberDescription, ResetOutcome};
 pub use maintenance::{
     BalancePlan, BrokerDetails, ConfigProblem, ImpactKind, LeaseDescription, PlannedChange,

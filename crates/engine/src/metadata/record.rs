@@ -108,9 +108,7 @@ pub enum Record {
         partition: Partition,
     },
     /// Deletes a topic with its partitions and settings.
-    RemoveTopic {
-        id: TopicId,
-    },
+    RemoveTopic { id: TopicId },
     /// Changes a topic's name, and whether it is deleted. Its settings follow.
     RenameTopic {
         id: TopicId,

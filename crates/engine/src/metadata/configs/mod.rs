@@ -109,9 +109,7 @@ pub enum AlterConfigsError {
     },
     /// Maps to `BROKER_ID_NOT_REGISTERED`.
     #[error("broker {id} is not registered")]
-    UnknownBroker {
-        id: BrokerId,
-    },
+    UnknownBroker { id: BrokerId },
     /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),

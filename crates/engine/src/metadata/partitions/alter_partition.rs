@@ -53,9 +53,7 @@ pub enum AlterPartitionError {
     NotController,
     /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
-    FencedLeaderEpoch {
-        current: LeaderEpoch,
-    },
+    FencedLeaderEpoch { current: LeaderEpoch },
     /// Maps to `INVALID_UPDATE_VERSION`.
     #[error("stale partition epoch: the current epoch is {current}")]
     InvalidUpdateVersion {

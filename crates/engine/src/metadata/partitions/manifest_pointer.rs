@@ -43,9 +43,7 @@ pub enum CommitTierError {
     NotController,
     /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
-    FencedLeaderEpoch {
-        current: LeaderEpoch,
-    },
+    FencedLeaderEpoch { current: LeaderEpoch },
     /// Maps to `INVALID_UPDATE_VERSION`.
     #[error("stale manifest generation: the current generation is {current}")]
     InvalidUpdateVersion {

@@ -69,9 +69,7 @@ pub enum CreateTopicError {
     Name(#[from] TopicNameError),
     /// Maps to `TOPIC_ALREADY_EXISTS`.
     #[error("topic {name} already exists")]
-    AlreadyExists {
-        name: String,
-    },
+    AlreadyExists { name: String },
     /// Maps to `INVALID_PARTITIONS`.
     #[error("the number of partitions must be at least 1, or -1 for the default; found {found}")]
     InvalidPartitions {

@@ -18,8 +18,8 @@ use engine::mirror::CopyState;
 use wire::{FetchRequest, FetchResponse, Str};
 use world::tasks::PeriodicYield;
 
-use super::copier::{Copier, Entry};
-use super::lock;
+use super::{Copier, Entry};
+use crate::lock;
 
 /// The first version of Fetch that identifies topics by ID.
 const IDS_SINCE: i16 = 13;

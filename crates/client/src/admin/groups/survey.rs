@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 
-use super::group_types::positions;
-use super::{Admin, GroupDescription, GroupKind, GroupListing, ShareOffset};
+use super::kinds::positions;
+use crate::admin::{Admin, GroupDescription, GroupKind, GroupListing, ShareOffset};
 use crate::{Error, TopicPartition};
 
 /// How many small requests are sent without waiting for the responses.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use wire::{ConsumerGroupDescribeRequest, ErrorCode, StreamsGroupDescribeRequest};
 
-use super::{Admin, GroupDescription, MemberDescription, ShareOffset};
+use crate::admin::{Admin, GroupDescription, MemberDescription, ShareOffset};
 use crate::{Error, TopicPartition};
 
 /// The type of a group.
@@ -21,7 +21,7 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
-    pub(super) fn parse(name: &str) -> Option<Self> {
+    pub(in crate::admin) fn parse(name: &str) -> Option<Self> {
         [Self::Classic, Self::Consumer, Self::Share, Self::Streams]
             .into_iter()
             .find(|it| it.name().eq_ignore_ascii_case(name))
@@ -45,7 +45,7 @@ impl Admin {
     }
 
     /// Tries the `likely` type first.
-    pub(super) async fn describe_group_as(
+    pub(in crate::admin) async fn describe_group_as(
         &self,
         group: &str,
         likely: Option<GroupKind>,
@@ -160,8 +160,8 @@ fn partitions(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartiti
     indexes.iter().map(move |index| TopicPartition::new(topic, *index))
 }
 
-pub(super) fn positions(
-    committed: BTreeMap<TopicPartition, super::CommittedOffset>,
+pub(in crate::admin) fn positions(
+    committed: BTreeMap<TopicPartition, crate::admin::CommittedOffset>,
 ) -> BTreeMap<TopicPartition, ShareOffset> {
     let position = |start| ShareOffset { start, lag: None, pending_dead_letters: 0, jobs: None };
     committed.into_iter().map(|(partition, it)| (partition, position(it.offset))).collect()

@@ -1,5 +1,8 @@
 //! Lists, describes and deletes groups, and resets their committed offsets exactly once per token.
 
+pub(super) mod kinds;
+pub(super) mod survey;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire::embedded::ConsumerProtocolAssignment;

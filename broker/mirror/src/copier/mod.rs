@@ -1,6 +1,8 @@
 //! Copies the partitions of one mirror that a shard leads. It finds their leaders in the source, and
 //! runs a fetcher for each.
 
+mod fetcher;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -23,7 +25,7 @@ use wire::mirror::{MirrorSpec, Problem, SourceSettings, StopReason};
 use wire::ownership::{Change, ObjectKind};
 use wire::sync_mirror::response::PartitionProgress;
 
-use super::{Mirrors, fetcher, source};
+use super::{Mirrors, source};
 
 /// How often the source's metadata is read without a reason.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
