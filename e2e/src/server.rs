@@ -79,11 +79,10 @@ pub fn klamm_binary() -> Result<PathBuf> {
     if let Some(binary) = std::env::var_os("KLAMM_BIN") {
         return Ok(binary.into());
     }
-    // Find `target` from `target/debug/deps/clients-0123` or `target/debug/e2e`.
+    // Find `target/debug` from `target/debug/e2e`, or from a test below `target/debug/build`.
     let executable = std::env::current_exe()?;
-    let dir = executable.parent().context("an executable has no parent directory")?;
-    let profile = if dir.ends_with("deps") { dir.parent() } else { Some(dir) };
-    let profile = profile.context("the test binary is not in target/debug/deps")?;
+    let profile = executable.ancestors().find(|dir| dir.join("build").is_dir());
+    let profile = profile.context("the test is not in a target directory; set KLAMM_BIN")?;
     let target = profile.parent().context("target/debug has no parent")?;
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--quiet", "--target-dir"]).arg(target);
