@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use config::{Properties, Settings};
 use engine::metadata::{
-    AlterPartition, Controller, Decision, Heartbeat, Image, NewTopic, Predecessor, Reassignment,
-    Record, Registration,
+    AlterPartition, Controller, Decision, Heartbeat, Image, LogReports, NewTopic, Predecessor,
+    Reassignment, Record, Registration,
 };
 use engine::{BrokerId, Now, Offset};
 
@@ -520,6 +520,14 @@ impl Cluster {
         self.nodes[node_index].may_have_lost_records = true;
     }
 
+    /// Elects the best log of a partition that has no leader, once every replica has reported.
+    fn recover(&mut self) {
+        let key = (self.image.topic("t").unwrap().id, 0);
+        let reports = self.nodes.iter().filter_map(Node::log_report).collect();
+        let reports = LogReports::from([(key, reports)]);
+        self.decide(|c| c.unclean_recovery().recover(&reports, |_, _| true));
+    }
+
     /// Ends all failures and runs the cluster until it has converged.
     pub(crate) fn heal(&mut self) {
         for node_index in 0..4 {
@@ -531,6 +539,7 @@ impl Cluster {
         }
         for _ in 0..60 {
             self.apply(Event::AdvanceTime);
+            self.recover();
             for node_index in 0..4 {
                 self.apply(Event::Heartbeat(node_index));
                 self.apply(Event::ApplyMetadata(node_index, usize::MAX));

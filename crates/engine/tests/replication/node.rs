@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use engine::log::{Epochs, LogState};
-use engine::metadata::{Image, Partition};
+use engine::metadata::{Image, LogReport, LogSummary, Partition};
 use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
 use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderStart, LeaderState};
 use engine::{BrokerId, LeaderEpoch, Now, Offset};
@@ -161,6 +161,18 @@ impl Node {
             _ => Role::None,
         };
         process.partition = partition.cloned();
+    }
+
+    /// Describes the log to the controller, if the broker runs and knows the partition.
+    pub(crate) fn log_report(&self) -> Option<LogReport> {
+        let process = self.process.as_ref()?;
+        let log = LogSummary { start: 0, end: self.disk.end(), epochs: self.disk.epochs.clone() };
+        Some(LogReport {
+            broker: self.id,
+            broker_epoch: process.broker_epoch?,
+            leader_epoch: process.partition.as_ref()?.leader_epoch,
+            log: Some(log),
+        })
     }
 
     /// Appends a record with `acks=all`.
