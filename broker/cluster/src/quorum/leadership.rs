@@ -88,6 +88,9 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
             if next.eq_ignoring_since(&last) {
                 continue;
             }
+            if next.is_active {
+                core.log.vote_hold().release();
+            }
             if next.leader != last.leader {
                 tracing::info!(
                     leader = next.leader.map(|id| id.0),

@@ -27,6 +27,7 @@ use super::disk_writer::DiskWriter;
 use super::format::{FileKind, StoreError, log_header, put_entry, scan, seal, unseal};
 use super::proposal::{Entry, LogId, Types, Vote};
 use super::synced;
+use super::vote_hold::VoteHold;
 
 /// The maximum size of the entries in one message to a follower, unless it has only one entry.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -44,6 +45,7 @@ struct Inner {
     /// Held during disk operations, to serialize them.
     io_lock: Mutex<()>,
     writer: DiskWriter,
+    vote_hold: VoteHold,
     /// The `quorum.synced` file, which records how far the log is known to be synced ([`synced`]).
     marker: Arc<dyn File>,
     supervisor: TaskSupervisor,
@@ -157,8 +159,9 @@ impl LogStore {
             failure: None,
         };
         let (dir, state) = (dir.to_owned(), RefCell::new(state));
+        let vote_hold = VoteHold::new(&world);
         let (io_lock, writer) = (Mutex::default(), DiskWriter::new(world));
-        Ok(Self(Rc::new(Inner { dir, state, io_lock, writer, marker, supervisor })))
+        Ok(Self(Rc::new(Inner { dir, state, io_lock, writer, vote_hold, marker, supervisor })))
     }
 
     /// Whether this node has never voted or stored an entry.
@@ -236,6 +239,10 @@ impl LogStore {
     ) -> io::Result<T> {
         self.check_failure()?;
         self.0.writer.run(work).await.inspect_err(|error| self.fail(error))
+    }
+
+    pub(super) fn vote_hold(&self) -> VoteHold {
+        self.0.vote_hold.clone()
     }
 
     /// Returns the disk writer, for the quorum's other files.
@@ -324,7 +331,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.sync().await?;
         let path = self.0.dir.join(FileKind::Vote.name());
         let bytes = seal(FileKind::Vote, &vote.to_bytes());
-        self.run_io(move |disk| disk.replace(&path, &bytes)).await?;
+        self.0.vote_hold.after(self.run_io(move |disk| disk.replace(&path, &bytes))).await?;
         self.0.state.borrow_mut().vote = Some(*vote);
         Ok(())
     }

@@ -20,6 +20,7 @@
 //! | `log_store`, `state_machine` | The vote and log; the state and snapshot |
 //! | `disk_writer`, `synced` | Writes on a full disk; the synced index marker |
 //! | `transport`, `serve` | Outgoing and incoming Raft messages |
+//! | `vote_hold` | Time for an election on slow disks |
 //! | `formation` | Forming a new quorum |
 //! | `lineage`, `recover` | Manual recovery after a majority of voters is lost, or from snapshots |
 //! | `copies` | Recognizing a copy of a disk |
@@ -44,6 +45,7 @@ mod serve;
 mod state_machine;
 mod synced;
 mod transport;
+mod vote_hold;
 mod voters;
 
 #[cfg(test)]
@@ -297,6 +299,7 @@ impl Quorum {
             identity.clone(),
             (*voters).clone(),
             Rc::clone(&lineage_store),
+            log.vote_hold(),
         );
         let config = config(&identity.cluster_id).validate();
         let config = Arc::new(config.map_err(|error| OpenQuorumError::Raft(error.to_string()))?);

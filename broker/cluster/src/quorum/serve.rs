@@ -293,7 +293,10 @@ async fn dispatch(core: &Core, kind: MessageKind, body: Bytes) -> Result<Vec<u8>
         MessageKind::Hello => hello(core).to_bytes(),
         MessageKind::PreVote => {
             let request = Candidacy::from_bytes(body)?.into_request(core.log.vote());
-            raft.pre_vote(request).await.map_err(raft_error)?.to_bytes()
+            let response = raft.pre_vote(request).await.map_err(raft_error)?;
+            // The request may have waited for the very vote that begins the hold.
+            core.log.vote_hold().check().map_err(raft_error)?;
+            response.to_bytes()
         }
         MessageKind::Vote => {
             let request = Candidacy::from_bytes(body)?.into_request(core.log.vote());
@@ -333,6 +336,9 @@ async fn append(
     let (vote, previous) = (request.vote, request.prev_log_id);
     let last = last_log_id(&request);
     let is_heartbeat = request.entries.is_empty();
+    if core.log.vote() == Some(vote) {
+        core.log.vote_hold().release();
+    }
     let is_current_leader = async {
         // This query is queued behind the heartbeat, which has renewed the leader's lease by then
         // if the votes match. Check openraft's vote as well as the stored one, because a vote for

@@ -34,9 +34,12 @@ use super::lineage::LineageStore;
 use super::messages::{AppendResponse, Candidacy};
 use super::proposal::{Types, Vote, Voter};
 use super::state_machine::Snapshot;
+use super::vote_hold::VoteHold;
 
 /// The base timeout for appending entries.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of a vote, which the voter syncs before it responds. No later election waits for it.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The base timeout for sending a whole snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The slowest transfer rate that timeouts allow for. One entry may cover 100,000 partitions, and
@@ -141,6 +144,7 @@ struct Transport {
     /// The voters' addresses, from this node's settings.
     addresses: BTreeMap<u64, (String, u16)>,
     lineage_store: Rc<LineageStore>,
+    vote_hold: VoteHold,
     /// The links for elections and heartbeats, by voter. openraft creates a new client for every
     /// vote and waits only 200 ms, so the connection must outlive the client.
     election_links: RefCell<BTreeMap<u64, Rc<Link>>>,
@@ -153,6 +157,7 @@ impl RaftNetwork {
         identity: Identity,
         addresses: BTreeMap<u64, (String, u16)>,
         lineage_store: Rc<LineageStore>,
+        vote_hold: VoteHold,
     ) -> Self {
         let election_links = RefCell::default();
         Self(Rc::new(Transport {
@@ -161,6 +166,7 @@ impl RaftNetwork {
             identity,
             addresses,
             lineage_store,
+            vote_hold,
             election_links,
         }))
     }
@@ -372,10 +378,10 @@ impl RaftNetworkV2<Types> for Peer {
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         self.on_election_link()
-            .call_raft(MessageKind::Vote, &Candidacy::new(&rpc), option.hard_ttl())
+            .call_raft(MessageKind::Vote, &Candidacy::new(&rpc), VOTE_TIMEOUT)
             .await
     }
 
@@ -384,6 +390,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.network.0.vote_hold.check().map_err(Unreachable::from_string)?;
         self.on_election_link()
             .call_raft(MessageKind::PreVote, &Candidacy::new(&rpc), option.hard_ttl())
             .await
