@@ -80,9 +80,8 @@ pub struct TopicSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "compression_schema")]
     pub compression: Option<Compression>,
-    /// When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
-    /// have it in memory. `Fsync`: after they have also flushed it to
-    /// disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
+    /// When a write is acknowledged (`klamm.durability`). `Fsync`, the default: once it survives a
+    /// power loss of all machines. `Replicated`: once the in-sync replicas have it in memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
     /// `Bucket` replicates to other racks through the Cluster's bucket, which avoids charges for traffic
@@ -208,7 +207,7 @@ pub enum ReplicationPath {
 pub enum Durability {
     /// After the in-sync replicas have it in memory.
     Replicated,
-    /// After the in-sync replicas have also flushed it to disk.
+    /// After they have also synced it to disk. The slowest of three or more is not awaited.
     Fsync,
 }
 

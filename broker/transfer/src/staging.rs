@@ -175,6 +175,7 @@ impl Uploader {
                 current_leader_epoch: -1,
                 last_fetched_epoch: -1,
                 log_start_offset: -1,
+                unsynced_from: None,
             };
             PartitionRead { plan_index, id: slice.id, params }
         };

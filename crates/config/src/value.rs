@@ -48,7 +48,7 @@ pub enum TimestampType {
 /// The condition for acknowledging a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// `min.insync.replicas` replicas have flushed the records to disk.
+    /// The in-sync replicas have written the records, and all but the slowest have synced them.
     Fsync,
     /// The in-sync replicas have the records in memory, and flush them within the flush interval.
     Replicated,

@@ -59,6 +59,8 @@ pub struct PartitionFetch {
     pub last_fetched_epoch: i32,
     /// The log start offset of a follower; `-1` from consumers.
     pub log_start_offset: Offset,
+    /// The offset from which a follower's records are not synced yet, if it has such records.
+    pub unsynced_from: Option<Offset>,
 }
 
 /// The session part of a Fetch request.

@@ -8,6 +8,7 @@ const PARAMS: PartitionFetch = PartitionFetch {
     current_leader_epoch: -1,
     last_fetched_epoch: -1,
     log_start_offset: -1,
+    unsynced_from: None,
 };
 
 const IDLE: ReadSummary = ReadSummary {

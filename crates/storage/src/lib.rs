@@ -9,7 +9,7 @@
 //! | --- | --- |
 //! | Produce | Validate and queue each batch, write once per event loop iteration, then acknowledge |
 //! | Fetch | Read from memory, or try the file inline and fall back to `Pool::Read` |
-//! | Durability | Sync the [`journal`] in `Pool::Journal`, or run a flush job in `Pool::Flush`, and apply the result |
+//! | Durability | Sync the [`journal`] in `Pool::Journal`, or run a sync or flush job in `Pool::Flush`, and apply the result |
 
 mod checkpoint;
 pub mod dump;
@@ -31,7 +31,7 @@ pub mod tier;
 pub use error::{AppendError, FlushError, OpenError, ReadError};
 pub use job::{
     AbortedSearch, AbortedTransaction, CloseJob, CompactError, CompactJob, FileRange, FileRead,
-    FlushJob, FlushReceipt, RemoveJob, RemovedSegments, SegmentReplacement, SizeSearch,
+    FlushJob, FlushReceipt, RemoveJob, RemovedSegments, SegmentReplacement, SizeSearch, SyncJob,
     TimestampAndOffset, TimestampSearch, WriteJob, WritebackJob,
 };
 pub use log_dir::{

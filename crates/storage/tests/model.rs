@@ -34,6 +34,8 @@ enum Op {
         max_bytes: usize,
     },
     SyncJournal,
+    /// Syncs what has bypassed the journal, without the indexes and snapshots.
+    SyncRecords,
     /// Writes the oldest segment back, and reuses the journal's free chunks.
     RecycleJournal {
         writes_back: bool,
@@ -76,6 +78,7 @@ fn journal_op() -> impl Strategy<Value = Op> {
         6 => op(),
         3 => (1..4usize, 1..400usize).prop_map(|batch| Op::Append { batches: vec![batch] }),
         3 => Just(Op::SyncJournal),
+        3 => Just(Op::SyncRecords),
         1 => any::<bool>().prop_map(|writes_back| Op::RecycleJournal { writes_back }),
     ]
 }
@@ -163,6 +166,14 @@ impl ModelTest {
                 assert!(
                     self.model.flushed_offset == self.model.end || self.fixture.log.needs_flush()
                 );
+            }
+            Op::SyncRecords => {
+                if let Some(job) = self.fixture.log.sync_job() {
+                    let end = job.run().unwrap();
+                    self.fixture.log.flush_progress_mut().complete_record_sync(end);
+                    assert_eq!(self.fixture.log.flush_progress().flushed_offset(), self.model.end);
+                    self.model.flushed_offset = self.model.end;
+                }
             }
             Op::RecycleJournal { writes_back } => {
                 let journal = self.fixture.dir.journal();

@@ -114,6 +114,7 @@ pub fn privileged() -> Result<Vec<Frame>> {
     add(frames, |_| CommitTierRequest { broker_id, ..Default::default() })?;
     add(frames, |_| DescribeReplicaLogsRequest::default())?;
     add(frames, |_| PrepareHandoverRequest::default())?;
+    add(frames, |_| ReportSyncsRequest::default())?;
     add(frames, |_| TendTierRequest::default())?;
     add(frames, |_| FetchSchemasRequest::default())?;
     add(frames, |_| SchemaRegistryRequest { is_forwarded: true, ..Default::default() })?;

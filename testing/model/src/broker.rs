@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use engine::log::{Epochs, LogState};
 use engine::metadata::{LogReport, LogSummary, Partition};
+use engine::replication::commit::{CommitRule, Stored};
 use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
 use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderState};
 use engine::replication::replica::{Event, Facts, Replica, State, Truncation, TruncationKind};
@@ -16,7 +17,6 @@ use engine::{BrokerId, LeaderEpoch, Now, Offset};
 use wire::ErrorCode;
 
 use crate::mutant::Mutant;
-use crate::scenario::Durability;
 
 /// `min.insync.replicas`.
 pub(crate) const MIN_ISR: usize = 2;
@@ -48,9 +48,18 @@ pub(crate) struct Disk {
     /// Whether the last process closed the log cleanly, so that a power loss loses nothing.
     pub(crate) is_closed: bool,
     pub(crate) high_watermark: Offset,
+    /// Whether the log ends below its checkpointed high watermark, which the next start reports as damage.
+    pub(crate) is_shortened: bool,
+    /// For a mutant: the flushed records before a truncation that is not synced yet.
+    before_truncation: Option<Vec<Entry>>,
 }
 
 impl Disk {
+    fn stored(&self) -> Stored {
+        let synced = Offset::try_from(self.flushed).expect("logs are short");
+        Stored { written: self.end(), synced }
+    }
+
     pub(crate) fn end(&self) -> Offset {
         Offset::try_from(self.log.len()).expect("logs are short")
     }
@@ -72,6 +81,7 @@ impl Disk {
 
     pub(crate) fn flush(&mut self) {
         self.flushed = self.log.len();
+        self.before_truncation = None;
     }
 
     pub(crate) fn truncate(&mut self, to: usize) {
@@ -138,6 +148,8 @@ pub(crate) struct Node {
     pub(crate) process: Option<Process>,
     /// Whether the log may have lost records without the controller knowing yet.
     pub(crate) may_have_lost_records: bool,
+    /// Whether the machine has failed for good.
+    pub(crate) is_gone: bool,
 }
 
 /// A follower's Fetch request.
@@ -148,6 +160,7 @@ pub(crate) struct Fetch {
     broker_epoch: i64,
     pub(crate) leader_epoch: LeaderEpoch,
     offset: Offset,
+    synced: Offset,
     last_epoch: Option<LeaderEpoch>,
 }
 
@@ -168,6 +181,7 @@ impl Node {
             metadata: None,
             process: None,
             may_have_lost_records: false,
+            is_gone: false,
         };
         node.start(metadata.epoch);
         node.apply_metadata(metadata, None);
@@ -226,6 +240,7 @@ impl Node {
         };
         let facts = Facts {
             rewind: None,
+            is_log_counted_on: true,
             assignment,
             end: self.disk.end(),
             high_watermark: self.disk.high_watermark,
@@ -281,6 +296,9 @@ impl Node {
                 self.step(Event::WriteFinished, mutant);
             }
             (Some(LogJob::Truncate(to)), _) => {
+                if mutant == Some(Mutant::LeavesTruncationUnsynced) {
+                    self.disk.before_truncation = Some(self.disk.log[..self.disk.flushed].to_vec());
+                }
                 self.disk.truncate(index(to));
                 self.step(Event::Truncated, mutant);
             }
@@ -321,7 +339,14 @@ impl Node {
     pub(crate) fn lose_power(&mut self, surviving: usize, mutant: Option<Mutant>) {
         if !self.disk.is_closed {
             self.may_have_lost_records = true;
+            // The checkpoint file has no high watermark above the synced offset.
+            self.disk.is_shortened |= mutant == Some(Mutant::CheckpointsUnsyncedWatermark)
+                && index(self.disk.high_watermark) > surviving;
             self.disk.truncate(surviving);
+            if let Some(earlier) = self.disk.before_truncation.take() {
+                self.disk.truncate(0);
+                earlier.into_iter().for_each(|entry| self.disk.append(entry));
+            }
             if mutant != Some(Mutant::IgnoresBootId) {
                 self.disk.previous_broker_epoch = -1;
             }
@@ -338,6 +363,12 @@ impl Node {
             ..Disk::default()
         };
         self.kill(mutant);
+    }
+
+    /// Destroys the machine with its disk.
+    pub(crate) fn lose_machine(&mut self) {
+        self.lose_disk(None);
+        self.is_gone = true;
     }
 
     /// Whether this broker leads and serves its high watermark to consumers.
@@ -398,13 +429,10 @@ impl Node {
     /// Advances a leader's high watermark and returns the newly acknowledged offsets.
     pub(crate) fn advance_high_watermark(
         &mut self,
-        durability: Durability,
+        rule: CommitRule,
         mutant: Option<Mutant>,
     ) -> Vec<Offset> {
-        let durable_end = match durability {
-            Durability::Replicated => self.disk.end(),
-            Durability::Fsync => Offset::try_from(self.disk.flushed).expect("logs are short"),
-        };
+        let log = self.disk.stored();
         let Some(Process {
             replica: Some(replica), partition: Some(partition), pending_acks, ..
         }) = &mut self.process
@@ -414,9 +442,9 @@ impl Node {
         let Some(state) = replica.progress_mut() else { return Vec::new() };
         let min_isr = if mutant == Some(Mutant::CommitsBelowMinIsr) { 1 } else { MIN_ISR };
         let mut high_watermark =
-            state.high_watermark(durable_end, partition.effective_min_isr(min_isr));
+            state.high_watermark(log, rule, partition.effective_min_isr(min_isr));
         if mutant == Some(Mutant::IgnoresProposedIsr) {
-            let ends = state.in_sync_followers().map(|follower| follower.end).chain([durable_end]);
+            let ends = state.in_sync_followers().map(|follower| follower.end).chain([log.written]);
             let all_have_fetched = state.in_sync_followers().count() + 1 == partition.isr.len();
             if all_have_fetched && partition.isr.len() >= MIN_ISR && partition.elr.is_empty() {
                 high_watermark = ends.min().unwrap_or(high_watermark).max(high_watermark);
@@ -438,24 +466,25 @@ impl Node {
     }
 
     /// Returns the follower's next Fetch request, if it may fetch now.
-    pub(crate) fn fetch(&self, durability: Durability, mutant: Option<Mutant>) -> Option<Fetch> {
+    pub(crate) fn fetch(&self, mutant: Option<Mutant>) -> Option<Fetch> {
         let process = self.process.as_ref()?;
         let State::Follower(follower) = self.replica()?.state() else { return None };
         let leader_epoch = process.job.is_none().then_some(follower.leader_epoch())?;
-        let may_be_unflushed = match durability {
-            _ if !self.is_in_sync() && mutant != Some(Mutant::JoinsUnflushed) => {
-                self.disk.end() < process.leader_high_watermark
-            }
-            Durability::Replicated => true,
-            Durability::Fsync => false,
+        let is_joining = !self.is_in_sync() && self.disk.end() >= process.leader_high_watermark;
+        let confirms_unsynced = match mutant {
+            Some(Mutant::JoinsUnflushed) => !self.is_in_sync(),
+            Some(Mutant::ConfirmsUnsynced) => self.is_in_sync(),
+            _ => false,
         };
-        let may_fetch = may_be_unflushed || self.disk.flushed == self.disk.log.len();
+        let may_fetch =
+            !is_joining || confirms_unsynced || self.disk.flushed == self.disk.log.len();
         may_fetch.then_some(Fetch {
             from: self.id,
             to: process.partition.as_ref()?.leader?,
             broker_epoch: process.epoch,
             leader_epoch,
             offset: self.disk.end(),
+            synced: if confirms_unsynced { self.disk.end() } else { self.disk.stored().synced },
             last_epoch: self.disk.last_epoch(mutant),
         })
     }
@@ -494,6 +523,7 @@ impl Node {
                 follower: fetch.from,
                 broker_epoch: fetch.broker_epoch,
                 offset: if joins_early { end } else { fetch.offset },
+                synced: if joins_early { end } else { fetch.synced },
                 log_start: 0,
                 leader_end: end,
                 may_join: true,
@@ -542,10 +572,11 @@ impl Node {
     }
 
     /// Returns an ISR proposal, if this broker leads and the ISR should change.
-    pub(crate) fn propose(&mut self, now: Now) -> Option<IsrProposal> {
-        let end = self.disk.end();
+    pub(crate) fn propose(&mut self, rule: CommitRule, now: Now) -> Option<IsrProposal> {
+        let log = self.disk.stored();
         self.process.as_mut()?.replica.as_mut()?.progress_mut()?.propose_isr(
-            end,
+            log,
+            rule,
             now,
             MAX_LAG,
             &|_| true,
@@ -556,10 +587,11 @@ impl Node {
     pub(crate) fn on_proposal_result(
         &mut self,
         is_accepted: Option<bool>,
+        rule: CommitRule,
         now: Now,
         mutant: Option<Mutant>,
     ) {
-        let end = self.disk.end();
+        let log = self.disk.stored();
         let Some(state) = self.process.as_mut().and_then(|it| it.replica.as_mut()?.progress_mut())
         else {
             return;
@@ -576,7 +608,7 @@ impl Node {
             // The backoff starts at the next proposal check. Backdate that check so that the
             // backoff has already expired.
             let backoff_start = Now { tick: now.tick.saturating_sub(PROPOSAL_BACKOFF), ..now };
-            state.propose_isr(end, backoff_start, MAX_LAG, &|_| true);
+            state.propose_isr(log, rule, backoff_start, MAX_LAG, &|_| true);
         }
     }
 }

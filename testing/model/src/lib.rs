@@ -1,4 +1,4 @@
-//! An exhaustive model checker for the replication protocol of one partition on three brokers.
+//! An exhaustive model checker for the replication protocol of one partition on up to five brokers.
 //!
 //! The rules are the engine's own code: [`Replica`](engine::replication::replica::Replica),
 //! [`LeaderState`](engine::replication::leader::LeaderState),
@@ -18,16 +18,16 @@
 //! | `Heartbeat`, `Fence`, `Stop` | heartbeats in `controller_client/broker_lifecycle.rs`, `controller/sessions.rs`, `engine/metadata/brokers/heartbeat.rs` |
 //! | `Demote`, `EndDemotion` | `broker/cluster/src/controller/health.rs`, `engine/metadata/brokers/demotion.rs` |
 //! | `LoseController` | a quorum without a majority: no later action changes the metadata |
-//! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart in `docs/internals/restarts.md` |
+//! | `Kill`, `LosePower`, `LoseDisk`, `LoseMachine` | the three kinds of restart in `docs/internals/restarts.md`, and none |
 //! | `ElectPreferred` | `engine/metadata/partitions/elections.rs` |
 //! | `Recover` | `engine/metadata/partitions/recovery.rs` |
 //! | `AdvanceTime` | time passes, and followers that have not caught up since count as lagging |
 //!
 //! Not modelled: drains, elections that an administrator forces (except as a mutant), retention (all logs start at 0),
 //! transactions, corrupt logs, and the leader's lease, so a replaced leader may continue
-//! indefinitely. A reassignment adds or removes one of the three replicas. The quorum is a single
+//! indefinitely. A reassignment adds or removes one of the replicas. The quorum is a single
 //! reliable register. A Fetch is either answered immediately, or delivered late with its response
-//! lost. `crates/engine/tests/replication/` covers reassignments with a fourth broker, using random
+//! lost. Only a Fetch reports a sync. `crates/engine/tests/replication/` covers reassignments with a fourth broker, using random
 //! histories.
 //!
 //! Suggested reading order: `broker` (a broker's state and behavior), `transitions` (the effect of

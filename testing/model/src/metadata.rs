@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use config::Settings;
 use engine::metadata::{
-    Broker, Controller, Decision, Image, LogReports, Partition, PendingIsrRemoval, Predecessor,
-    Record, Registration, SupportedFeature,
+    AlterPartition, Broker, Controller, Decision, FEATURES, Image, LogReports, Partition,
+    PendingIsrRemoval, Predecessor, Record, Registration, SupportedFeature,
 };
 use engine::{BrokerId, LeaderEpoch, TopicId};
 
@@ -29,6 +29,12 @@ impl Metadata {
     /// Creates metadata in which `nodes` are registered and the partition has the given state.
     pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition) -> Self {
         let mut image = Image::default();
+        for feature in FEATURES {
+            image.apply(&Record::Feature {
+                name: feature.name.into(),
+                level: *feature.levels.end(),
+            });
+        }
         for node in nodes {
             let epoch = node.process.as_ref().map_or(-1, |process| process.epoch);
             let Registration { id, process_id, directory, listeners, rack, features, .. } =
@@ -89,9 +95,27 @@ impl Metadata {
         settings: &Settings,
         mutant: Option<Mutant>,
     ) {
+        if mutant == Some(Mutant::RecoversFromOneLog) {
+            return self.elect_first_live(&self.partition.last_known_elr.clone());
+        }
         let reports = nodes.iter().filter_map(|node| node.log_report()).collect();
         let reports = LogReports::from([((TOPIC, 0), reports)]);
         self.decide(settings, mutant, |c| c.unclean_recovery().recover(&reports, |_, _| false));
+    }
+
+    /// Reports that a starting broker's log is shorter than its checkpoint says
+    /// (`broker/transfer/src/replication/corrupt_replicas.rs`).
+    pub(crate) fn report_shortened(&mut self, id: BrokerId, settings: &Settings) {
+        let epoch = self.broker(id).epoch;
+        let request = AlterPartition {
+            topic_id: TOPIC,
+            index: 0,
+            leader_epoch: self.partition.leader_epoch,
+            partition_epoch: AlterPartition::SHORTENED,
+            isr: Vec::new(),
+        };
+        self.decide(settings, None, |c| c.replication().alter_partitions(id, epoch, vec![request]))
+            .expect("the broker is registered");
     }
 
     /// Returns the target replicas with `id` added, or removed if it is already among them.
@@ -133,6 +157,10 @@ impl Metadata {
                         keep_eligible(&self.partition, &mut partition);
                     } else if mutant == Some(Mutant::ReusesLeaderEpoch) {
                         partition.leader_epoch = self.partition.leader_epoch;
+                    } else if mutant == Some(Mutant::TrustsNewDisk) {
+                        partition.disks.distrusted.clear();
+                    } else if mutant == Some(Mutant::ShrinksBeforeSync) {
+                        partition.disks.awaits_sync = false;
                     }
                     self.set_partition(partition);
                 }
@@ -161,14 +189,23 @@ impl Metadata {
             let mut partition = Partition::clone(&self.partition);
             partition.elr = previous.elr;
             self.set_partition(partition);
+        } else if mutant == Some(Mutant::LastMemberLeadsAlone) && previous.isr == [node.id] {
+            let mut partition = Partition::clone(&self.partition);
+            partition.isr = previous.isr;
+            partition.last_known_elr.retain(|id| *id != node.id);
+            self.set_partition(partition);
         }
         epoch
     }
 
     /// For a mutant: elects the first live replica of a leaderless partition, whatever its log has.
     pub(crate) fn elect_any_live_replica(&mut self) {
+        self.elect_first_live(&self.partition.replicas.clone());
+    }
+
+    fn elect_first_live(&mut self, candidates: &[BrokerId]) {
         let current = &self.partition;
-        let live = current.replicas.iter().copied().find(|id| !self.broker(*id).fenced);
+        let live = candidates.iter().copied().find(|id| !self.broker(*id).fenced);
         if let (None, Some(id)) = (current.leader, live) {
             self.set_partition(Partition {
                 leader: Some(id),
@@ -225,6 +262,7 @@ fn registration(node: &Node, process_id: i64) -> Registration {
         features: SupportedFeature::for_this_build(),
         previous_epoch: node.disk.previous_broker_epoch,
         is_older_copy: false,
+        defaults_to_replicated: false,
         predecessor: Predecessor::Gone,
         is_controller_only: false,
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::{Properties, Settings};
 use engine::metadata::Partition;
+use engine::replication::commit::CommitRule;
 use engine::{BrokerId, LeaderEpoch};
 use stateright::{Model, Property};
 
@@ -12,7 +13,7 @@ use crate::metadata::Metadata;
 use crate::mutant::Mutant;
 use crate::properties;
 use crate::scenario::{Budget, Durability, Scenario};
-use crate::state::{Action, BROKERS, History, State};
+use crate::state::{Action, BROKERS_MAX, History, State};
 
 /// The protocol in one scenario, optionally with a mutant.
 #[derive(Debug)]
@@ -20,21 +21,22 @@ pub struct Replication {
     pub(crate) scenario: Scenario,
     pub(crate) mutant: Option<Mutant>,
     pub(crate) settings: Settings,
+    pub(crate) rule: CommitRule,
 }
 
 impl Replication {
     /// Creates the model for `scenario`, optionally with a mutant.
     pub fn new(scenario: Scenario, mutant: Option<Mutant>) -> Self {
-        let durability = match scenario.durability {
-            Durability::Replicated => "replicated",
-            Durability::Fsync => "fsync",
+        let (durability, rule) = match scenario.durability {
+            Durability::Replicated => ("replicated", CommitRule::Written),
+            Durability::Fsync => ("fsync", CommitRule::SyncedByAllButOne),
         };
         let properties = Properties::from([
             ("min.insync.replicas".to_owned(), MIN_ISR.to_string()),
             ("klamm.durability".to_owned(), durability.to_owned()),
         ]);
         let settings = Settings::resolve(properties).expect("the setting is valid");
-        Self { scenario, mutant, settings }
+        Self { scenario, mutant, settings, rule }
     }
 
     /// Adds the actions that the protocol eventually takes by itself.
@@ -42,7 +44,9 @@ impl Replication {
         let Scenario { durability, .. } = self.scenario;
         for (idx, node) in state.nodes.iter().enumerate() {
             let Some(process) = &node.process else {
-                actions.push(Action::Start(idx));
+                if !node.is_gone {
+                    actions.push(Action::Start(idx));
+                }
                 if !state.is_fenced(idx) {
                     actions.push(Action::Fence(idx));
                 }
@@ -55,7 +59,7 @@ impl Replication {
             if process.is_stopping || (is_caught_up && state.is_fenced(idx)) {
                 actions.push(Action::Heartbeat(idx));
             }
-            if node.fetch(durability, self.mutant).is_some() {
+            if node.fetch(self.mutant).is_some() {
                 actions.push(Action::Fetch(idx));
             }
             if node.has_job() {
@@ -95,12 +99,10 @@ impl Replication {
             if budget.records > 0 && node.leader_state().is_some() {
                 actions.push(Action::Produce(idx));
             }
-            if budget.delayed_fetches > 0
-                && node.fetch(self.scenario.durability, self.mutant).is_some()
-            {
+            if budget.delayed_fetches > 0 && node.fetch(self.mutant).is_some() {
                 actions.push(Action::DelayFetch(idx));
             }
-            if budget.slow_jobs > 0 && node.fetch(self.scenario.durability, self.mutant).is_some() {
+            if budget.slow_jobs > 0 && node.fetch(self.mutant).is_some() {
                 actions.push(Action::FetchSlowly(idx));
             }
             if budget.kills > 0 {
@@ -134,32 +136,28 @@ impl Replication {
             let may_reassign = |idx: &usize| {
                 state.metadata.toggled_replicas(state.nodes[*idx].id).len() >= MIN_ISR
             };
-            actions.extend((0..BROKERS).filter(may_reassign).map(Action::Reassign));
+            actions.extend((0..state.nodes.len()).filter(may_reassign).map(Action::Reassign));
         }
         if budget.hours > 0 {
             actions.push(Action::AdvanceTime);
         }
         if budget.outages > 0 {
-            let [lengths_0, lengths_1, lengths_2] =
-                state.nodes.each_ref().map(|node| node.disk.surviving_lengths());
-            for (first, second) in
-                lengths_0.flat_map(|it| lengths_1.clone().map(move |other| (it, other)))
-            {
-                actions.extend(lengths_2.clone().map(|third| Action::LosePowerEverywhere {
-                    surviving: [first, second, third],
-                }));
-            }
+            let outcomes = outage_outcomes(state).into_iter();
+            actions.extend(outcomes.map(|surviving| Action::LosePowerEverywhere { surviving }));
         }
     }
 
     /// Adds machine and disk failures, with no more at once than the protocol tolerates
     /// (`docs/internals/restarts.md`).
     fn storage_faults(&self, state: &State, idx: usize, actions: &mut Vec<Action>) {
-        let Budget { power_losses, lost_disks, .. } = state.budget;
+        let Budget { power_losses, lost_disks, lost_machines, .. } = state.budget;
         let node = &state.nodes[idx];
+        if node.is_gone {
+            return;
+        }
         let all_are_intact = state.nodes.iter().all(|node| !node.may_have_lost_records);
-        let may_overlap = self.scenario.durability == Durability::Fsync
-            || self.mutant == Some(Mutant::OverlappingPowerLosses);
+        let is_fsync = self.scenario.durability == Durability::Fsync;
+        let may_overlap = is_fsync || self.mutant == Some(Mutant::OverlappingPowerLosses);
         if power_losses > 0 && (all_are_intact || may_overlap) {
             actions.extend(
                 node.disk
@@ -169,8 +167,12 @@ impl Replication {
         }
         let partition = &state.metadata.partition;
         let mut eligible = partition.isr.iter().chain(&partition.elr);
-        if lost_disks > 0 && all_are_intact && eligible.any(|id| *id != node.id) {
+        let has_other_copy = is_fsync || (all_are_intact && eligible.any(|id| *id != node.id));
+        if lost_disks > 0 && has_other_copy {
             actions.push(Action::LoseDisk(idx));
+        }
+        if lost_machines > 0 && has_other_copy {
+            actions.push(Action::LoseMachine(idx));
         }
     }
 
@@ -182,32 +184,48 @@ impl Replication {
     }
 }
 
+/// Returns every combination of log lengths that a power loss of all machines can leave.
+fn outage_outcomes(state: &State) -> Vec<[u8; BROKERS_MAX]> {
+    let mut outcomes = vec![[0; BROKERS_MAX]];
+    for (idx, node) in state.nodes.iter().enumerate() {
+        for mut outcome in std::mem::take(&mut outcomes) {
+            for length in node.disk.surviving_lengths() {
+                outcome[idx] = u8::try_from(length).expect("logs are short");
+                outcomes.push(outcome);
+            }
+        }
+    }
+    outcomes
+}
+
 impl Model for Replication {
     type State = State;
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let ids = [1, 2, 3].map(BrokerId);
+        let ids: Vec<BrokerId> = (1..).map(BrokerId).take(self.scenario.replicas).collect();
         let partition = Partition {
             leader: Some(ids[0]),
             leader_epoch: LeaderEpoch(0),
             partition_epoch: 0,
-            replicas: ids.to_vec(),
+            replicas: ids.clone(),
             isr: ids[..self.scenario.in_sync].to_vec(),
             elr: Vec::new(),
             adding: Vec::new(),
             removing: Vec::new(),
             last_known_elr: Vec::new(),
             truncations: Vec::new(),
+            disks: engine::metadata::ReplicaDisks::default(),
         };
-        let nodes = ids.map(|id| {
+        let nodes = ids.into_iter().map(|id| {
             let partition = Arc::new(partition.clone());
             let view = MetadataView { partition, epoch: i64::from(id.0), is_fenced: false };
             Arc::new(Node::new(id, view))
         });
+        let nodes: Vec<_> = nodes.collect();
         let metadata = Metadata::new(&nodes, &partition);
         let (proposals, delayed_fetches, history) = (Vec::new(), Vec::new(), History::default());
-        vec![State {
+        let mut state = State {
             metadata,
             nodes,
             proposals,
@@ -216,7 +234,12 @@ impl Model for Replication {
             hour: 0,
             controller_lost_with: None,
             history,
-        }]
+        };
+        for action in self.scenario.prefix {
+            state =
+                self.next_state(&state, *action).unwrap_or_else(|| panic!("{action:?} is void"));
+        }
+        vec![state]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {

@@ -3,7 +3,8 @@
 
 use crate::properties::{
     ACKED_SURVIVES, CONTINUES, CONVERGES, ENOUGH_REPLICAS, FLUSHED_SURVIVES, LOGS_MATCH,
-    NO_COMMITTED_TRUNCATION, ONE_LEADER, PREFIXES_AGREE, STABLE_END, WATERMARK_MONOTONIC,
+    NEVER_UNCLEAN, NO_COMMITTED_TRUNCATION, ONE_LEADER, PREFIXES_AGREE, STABLE_END,
+    WATERMARK_MONOTONIC,
 };
 
 /// A deliberately broken rule.
@@ -60,11 +61,25 @@ pub enum Mutant {
     IgnoresRunningWrite,
     /// A leader acknowledges nothing while there is no controller.
     AcksOnlyWithController,
+    /// A follower confirms records as synced that it has only written.
+    ConfirmsUnsynced,
+    /// A follower confirms records of a new epoch before its truncation is synced.
+    LeavesTruncationUnsynced,
+    /// The last ISR member leads again by itself after a power loss.
+    LastMemberLeadsAlone,
+    /// A replica checkpoints a high watermark above its own synced offset.
+    CheckpointsUnsyncedWatermark,
+    /// A recovery needs only the log of one former ISR member.
+    RecoversFromOneLog,
+    /// A recovery counts a disk that was replaced as its second log.
+    TrustsNewDisk,
+    /// A reassignment to two replicas completes before both have synced.
+    ShrinksBeforeSync,
 }
 
 impl Mutant {
     /// Every mutant, with the property that it violates and the scenario in which it does.
-    pub const ALL: [(Mutant, &str, &str); 25] = [
+    pub const ALL: [(Mutant, &str, &str); 33] = [
         (Mutant::IgnoresBootId, ACKED_SURVIVES, "two power losses"),
         (Mutant::IgnoresBrokerEpochs, ACKED_SURVIVES, "a lost disk, a late proposal"),
         (Mutant::IgnoresPartitionEpochs, ACKED_SURVIVES, "a lag, a late proposal"),
@@ -90,5 +105,13 @@ impl Mutant {
         (Mutant::IgnoresRunningWrite, STABLE_END, "two kills, a slow job"),
         (Mutant::AcksOnlyWithController, CONTINUES, "a silence, no controller"),
         (Mutant::OverlappingPowerLosses, ACKED_SURVIVES, "two power losses"),
+        (Mutant::ConfirmsUnsynced, ACKED_SURVIVES, "fsync, an outage"),
+        (Mutant::LeavesTruncationUnsynced, ACKED_SURVIVES, "fsync, a truncation, an outage"),
+        (Mutant::LastMemberLeadsAlone, ACKED_SURVIVES, "fsync, an outage"),
+        (Mutant::CheckpointsUnsyncedWatermark, CONVERGES, "fsync, an outage, a lost machine"),
+        (Mutant::CheckpointsUnsyncedWatermark, NEVER_UNCLEAN, "fsync, an outage, a lost disk"),
+        (Mutant::RecoversFromOneLog, ACKED_SURVIVES, "fsync, an outage"),
+        (Mutant::TrustsNewDisk, ACKED_SURVIVES, "fsync, an outage, a lost disk"),
+        (Mutant::ShrinksBeforeSync, ACKED_SURVIVES, "fsync, an outage, a move"),
     ];
 }

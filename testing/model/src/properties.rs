@@ -8,8 +8,8 @@ use stateright::Property;
 
 use crate::broker::{Entry, LogJob, MIN_ISR, Node, index};
 use crate::model::Replication;
-use crate::scenario::Budget;
-use crate::state::{BROKERS, State};
+use crate::scenario::{Budget, Durability};
+use crate::state::State;
 
 /// The leader and every electable replica have all acknowledged records.
 pub const ACKED_SURVIVES: &str = "acknowledged records survive";
@@ -27,12 +27,16 @@ pub const NO_COMMITTED_TRUNCATION: &str = "committed records are never truncated
 pub const WATERMARK_MONOTONIC: &str = "the high watermark never decreases";
 /// At most one process acknowledges records in each leader epoch.
 pub const ONE_LEADER: &str = "one leader acknowledges in an epoch";
-/// In a quiescent state there is a leader, all replicas are in sync, and no producer is waiting.
+/// In a quiescent state there is a leader, all remaining replicas are in sync, and no producer is
+/// waiting unless too few remain.
 pub const CONVERGES: &str = "the partition converges";
 /// Without a controller, a leader acknowledges every record as long as all replicas follow it.
 pub const CONTINUES: &str = "writes continue without a controller";
 /// Only a leader's own appends change the end of its log.
 pub const STABLE_END: &str = "no job of an earlier role runs on a leader's log";
+
+/// With `fsync` durability, no election is unclean.
+pub const NEVER_UNCLEAN: &str = "no election is unclean";
 
 pub(crate) fn all() -> Vec<Property<Replication>> {
     invariants().into_iter().chain(reachable_states()).collect()
@@ -48,8 +52,8 @@ fn invariants() -> Vec<Property<Replication>> {
         }),
         // The state does not show how many replicas existed before a power or disk loss.
         Property::always(ENOUGH_REPLICAS, |model, state: &State| {
-            let Budget { power_losses, lost_disks, .. } = model.scenario.budget;
-            power_losses + lost_disks > 0 || !state.history.was_under_replicated
+            let Budget { power_losses, lost_disks, lost_machines, .. } = model.scenario.budget;
+            power_losses + lost_disks + lost_machines > 0 || !state.history.was_under_replicated
         }),
         Property::always(LOGS_MATCH, |_, state| logs_match(state)),
         Property::always(PREFIXES_AGREE, |model: &Replication, state| {
@@ -69,11 +73,16 @@ fn invariants() -> Vec<Property<Replication>> {
                 let node = &state.nodes[*idx];
                 !state.is_fenced(*idx) && !may_be_demoted(node) && model.exposes_watermark(node)
             };
-            let leaders = (0..BROKERS).filter(|idx| state.nodes[*idx].leader_state().is_some());
+            let leaders =
+                (0..state.nodes.len()).filter(|idx| state.nodes[*idx].leader_state().is_some());
             let watermarks =
                 leaders.filter(is_exposed).map(|idx| state.nodes[idx].disk.high_watermark);
             model.scenario.may_lose_unflushed()
                 || watermarks.min().is_none_or(|lowest| lowest >= state.history.exposed_watermark)
+        }),
+        Property::always(NEVER_UNCLEAN, |model: &Replication, state: &State| {
+            model.scenario.durability == Durability::Replicated
+                || state.metadata.partition.truncations.is_empty()
         }),
         Property::always(ONE_LEADER, |_, state: &State| {
             state.history.ackers.windows(2).all(|pair| pair[0].0 != pair[1].0)
@@ -148,6 +157,14 @@ fn reachable_states() -> Vec<Property<Replication>> {
                     && is_converged(state)
             },
         ),
+        Property::sometimes(
+            "a machine is gone, another has lost an acknowledged record, and the partition converges",
+            |_, state: &State| {
+                state.history.lost_acked_copy
+                    && state.nodes.iter().any(|node| node.is_gone)
+                    && is_converged(state)
+            },
+        ),
         Property::sometimes("two epochs are acknowledged", |_, state: &State| {
             let epochs = |pair: &[(LeaderEpoch, _, _)]| pair[0].0 != pair[1].0;
             state.history.ackers.windows(2).any(epochs)
@@ -209,8 +226,10 @@ fn prefixes_agree(state: &State) -> bool {
 
 fn is_converged(state: &State) -> bool {
     let partition = &state.metadata.partition;
-    let logs: Vec<_> = partition.replicas.iter().map(|id| &state.node(*id).disk.log).collect();
-    state.leader().is_some_and(|node| !node.has_pending_acks())
-        && partition.isr.len() == partition.replicas.len()
+    let remaining = partition.replicas.iter().map(|id| state.node(*id)).filter(|it| !it.is_gone);
+    let logs: Vec<_> = remaining.map(|node| &node.disk.log).collect();
+    let can_commit = logs.len() >= partition.effective_min_isr(MIN_ISR);
+    state.leader().is_some_and(|node| !can_commit || !node.has_pending_acks())
+        && partition.isr.len() == logs.len()
         && logs[1..].iter().all(|log| *log == logs[0])
 }

@@ -1,12 +1,14 @@
 //! Scenarios: bounds on how often each event may occur. Each defines a finite state space that is
 //! searched exhaustively.
 
-/// When a replica counts a record as stored.
+use crate::state::Action;
+
+/// What a record needs before it is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Durability {
-    /// Once it is written.
+    /// Every in-sync replica has written it.
     Replicated,
-    /// Once it is flushed to disk.
+    /// All but the slowest have also synced it.
     Fsync,
 }
 
@@ -23,8 +25,11 @@ pub struct Budget {
     pub power_losses: u8,
     /// Power losses of all machines at once.
     pub outages: u8,
-    /// Disk losses, provided that another replica has the committed records.
+    /// Replacements of a disk by an empty one. With `durability=replicated`, another replica must have the committed
+    /// records.
     pub lost_disks: u8,
+    /// Machines that fail and never return, under the same condition.
+    pub lost_machines: u8,
     /// Fencings of a live broker whose heartbeats were lost.
     pub fencings: u8,
     /// Demotions of a broker that runs, from which it returns by itself.
@@ -53,13 +58,16 @@ pub struct Budget {
 pub struct Scenario {
     /// The name, which summarizes the budget.
     pub name: &'static str,
-    /// When a replica counts a record as stored.
     pub durability: Durability,
-    /// The initial ISR size, out of three replicas. The third replica joins by itself, so starting
-    /// with two also covers every history that starts with three.
+    /// The number of brokers, each with one replica.
+    pub replicas: usize,
+    /// The initial ISR size. The other replicas join by themselves, so a smaller size also covers
+    /// every history that starts with all.
     pub in_sync: usize,
     /// The events that may occur.
     pub budget: Budget,
+    /// The actions with which every history begins. They count against the budget.
+    pub prefix: &'static [Action],
 }
 
 impl Scenario {
@@ -76,6 +84,7 @@ const NO_FAULTS: Budget = Budget {
     power_losses: 0,
     outages: 0,
     lost_disks: 0,
+    lost_machines: 0,
     fencings: 0,
     demotions: 0,
     controller_losses: 0,
@@ -89,8 +98,44 @@ const NO_FAULTS: Budget = Budget {
 };
 
 const fn scenario(name: &'static str, in_sync: usize, budget: Budget) -> Scenario {
-    Scenario { name, durability: Durability::Replicated, in_sync, budget }
+    Scenario { name, durability: Durability::Replicated, replicas: 3, in_sync, budget, prefix: &[] }
 }
+
+/// A scenario with `fsync` durability, whose replicas all start in sync.
+const fn fsync(name: &'static str, replicas: usize, budget: Budget) -> Scenario {
+    Scenario {
+        name,
+        durability: Durability::Fsync,
+        replicas,
+        in_sync: replicas,
+        budget,
+        prefix: &[],
+    }
+}
+
+/// Like [`fsync`], but every history begins with a record that all replicas have written and none has synced.
+const fn written(name: &'static str, replicas: usize, budget: Budget) -> Scenario {
+    const WRITES: &[Action] = &[
+        Action::Produce(0),
+        Action::Fetch(1),
+        Action::Fetch(2),
+        Action::Fetch(3),
+        Action::Fetch(4),
+    ];
+    Scenario { prefix: WRITES.split_at(replicas).0, ..fsync(name, replicas, budget) }
+}
+
+const OUTAGE: Budget = Budget { outages: 1, ..NO_FAULTS };
+
+/// The first leader syncs a record that nobody fetches, and is killed. It returns as a follower.
+const DIVERGED_LEADER: &[Action] = &[
+    Action::Produce(0),
+    Action::Flush(0),
+    Action::Kill(0),
+    Action::Start(0),
+    Action::ApplyMetadata(1),
+    Action::Heartbeat(0),
+];
 
 /// The scenarios that every test run checks, which take a few seconds each.
 pub const SCENARIOS: &[Scenario] = &[
@@ -98,10 +143,17 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("two kills", 2, Budget { kills: 2, ..NO_FAULTS }),
     scenario("two kills, a slow job", 2, Budget { kills: 2, slow_jobs: 1, ..NO_FAULTS }),
     scenario("two power losses", 2, Budget { power_losses: 2, ..NO_FAULTS }),
+    fsync("fsync, two power losses", 3, Budget { power_losses: 2, ..NO_FAULTS }),
+    Scenario { in_sync: 2, ..fsync("fsync, an outage", 3, OUTAGE) },
+    written("fsync, an outage, a lost machine", 3, Budget { lost_machines: 1, ..OUTAGE }),
+    written("fsync, an outage, a lost disk", 3, Budget { lost_disks: 1, ..OUTAGE }),
+    written("fsync, an outage, a move", 3, Budget { reassignments: 1, ..OUTAGE }),
     Scenario {
-        durability: Durability::Fsync,
-        ..scenario("fsync, power losses at once", 3, Budget { power_losses: 2, ..NO_FAULTS })
+        prefix: DIVERGED_LEADER,
+        ..fsync("fsync, a truncation, an outage", 3, Budget { records: 2, kills: 1, ..OUTAGE })
     },
+    fsync("two replicas, an outage, a lost machine", 2, Budget { lost_machines: 1, ..OUTAGE }),
+    fsync("two replicas, an outage, a lost disk", 2, Budget { lost_disks: 1, ..OUTAGE }),
     scenario("an outage", 2, Budget { outages: 1, ..NO_FAULTS }),
     scenario("two records, a lost disk", 2, Budget { records: 2, lost_disks: 1, ..NO_FAULTS }),
     scenario("a stop, an election", 2, Budget { stops: 1, elections: 1, ..NO_FAULTS }),
@@ -189,12 +241,33 @@ pub const DEEP_SCENARIOS: &[Scenario] = &[
         2,
         Budget { records: 2, fencings: 1, elections: 1, kills: 1, ..NO_FAULTS },
     ),
-    Scenario {
-        durability: Durability::Fsync,
-        ..scenario(
-            "fsync, a power loss, a kill",
-            2,
-            Budget { power_losses: 1, kills: 1, ..NO_FAULTS },
-        )
-    },
+    fsync("fsync, a power loss, a kill", 3, Budget { power_losses: 1, kills: 1, ..NO_FAULTS }),
+    fsync("fsync, two outages", 3, Budget { outages: 2, ..NO_FAULTS }),
+    fsync(
+        "fsync, a late record, an outage, a lost machine",
+        3,
+        Budget { lost_machines: 1, ..OUTAGE },
+    ),
+    written(
+        "fsync, an outage, a lag, a lost disk",
+        3,
+        Budget { hours: 1, lost_disks: 1, ..OUTAGE },
+    ),
+    written(
+        "fsync, an outage, a late Fetch, a lost disk",
+        3,
+        Budget { delayed_fetches: 1, lost_disks: 1, ..OUTAGE },
+    ),
+    written("fsync, an outage, two moves", 3, Budget { reassignments: 2, ..OUTAGE }),
+    written(
+        "fsync, an outage, a move, a lost disk",
+        3,
+        Budget { reassignments: 1, lost_disks: 1, ..OUTAGE },
+    ),
+    fsync(
+        "two replicas, two records, two outages, a lost disk",
+        2,
+        Budget { records: 2, outages: 2, lost_disks: 1, ..NO_FAULTS },
+    ),
+    written("five replicas, an outage, a lost machine", 5, Budget { lost_machines: 1, ..OUTAGE }),
 ];

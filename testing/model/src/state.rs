@@ -10,14 +10,14 @@ use crate::broker::{Entry, Fetch, Node};
 use crate::metadata::Metadata;
 use crate::scenario::Budget;
 
-/// The number of brokers, each with one replica.
-pub(crate) const BROKERS: usize = 3;
+/// The largest number of brokers, each with one replica.
+pub(crate) const BROKERS_MAX: usize = 5;
 
 /// The complete state of the modelled cluster.
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub struct State {
     pub(crate) metadata: Metadata,
-    pub(crate) nodes: [Arc<Node>; BROKERS],
+    pub(crate) nodes: Vec<Arc<Node>>,
     pub(crate) proposals: Vec<InFlightProposal>,
     /// Fetch requests that are still in flight.
     pub(crate) delayed_fetches: Vec<Fetch>,
@@ -60,6 +60,8 @@ pub(crate) struct History {
     pub(crate) was_committed_truncated: bool,
     /// Whether a power loss destroyed records.
     pub(crate) lost_unflushed: bool,
+    /// Whether one of those was acknowledged.
+    pub(crate) lost_acked_copy: bool,
     /// Whether a leader was elected from the ELR instead of the ISR.
     pub(crate) was_elr_elected: bool,
 }
@@ -120,8 +122,10 @@ pub enum Action {
     /// All machines lose power.
     LosePowerEverywhere {
         /// The number of records that survive on each disk.
-        surviving: [usize; BROKERS],
+        surviving: [u8; BROKERS_MAX],
     },
+    /// A machine fails, and never returns.
+    LoseMachine(usize),
     /// A disk is replaced by an empty one.
     LoseDisk(usize),
     /// A preferred leader election is requested.

@@ -14,7 +14,7 @@ use crate::metadata::{TOPIC, TOPIC_NAME};
 use crate::model::Replication;
 use crate::mutant::Mutant;
 use crate::scenario::Durability;
-use crate::state::{Action, BROKERS, InFlightProposal, State, node_index};
+use crate::state::{Action, InFlightProposal, State, node_index};
 
 impl Replication {
     pub(crate) fn apply_action(&self, state: &mut State, action: Action) {
@@ -37,9 +37,7 @@ impl Replication {
             Action::AdvanceJob(idx) => state.node_mut(idx).advance_job(self.mutant),
             Action::DelayFetch(idx) => {
                 state.budget.delayed_fetches -= 1;
-                state
-                    .delayed_fetches
-                    .extend(state.nodes[idx].fetch(self.scenario.durability, self.mutant));
+                state.delayed_fetches.extend(state.nodes[idx].fetch(self.mutant));
             }
             Action::DeliverFetch(fetch_idx) => {
                 let (fetch, now) = (state.delayed_fetches.remove(fetch_idx), state.now());
@@ -79,15 +77,17 @@ impl Replication {
             }
             Action::LosePower { node: idx, surviving } => {
                 state.budget.power_losses -= 1;
-                state.history.lost_unflushed |= surviving < state.nodes[idx].disk.log.len();
-                state.node_mut(idx).lose_power(surviving, self.mutant);
+                self.lose_power(state, idx, surviving);
             }
             Action::LosePowerEverywhere { surviving } => {
                 state.budget.outages -= 1;
-                for (idx, surviving) in surviving.into_iter().enumerate() {
-                    state.history.lost_unflushed |= surviving < state.nodes[idx].disk.log.len();
-                    state.node_mut(idx).lose_power(surviving, self.mutant);
+                for (idx, surviving) in (0..state.nodes.len()).zip(surviving) {
+                    self.lose_power(state, idx, surviving.into());
                 }
+            }
+            Action::LoseMachine(idx) => {
+                state.budget.lost_machines -= 1;
+                state.node_mut(idx).lose_machine();
             }
             Action::LoseDisk(idx) => {
                 state.budget.lost_disks -= 1;
@@ -118,6 +118,14 @@ impl Replication {
         self.record_flushed(state);
         self.apply_metadata_eagerly(state);
         self.normalize(state);
+    }
+
+    fn lose_power(&self, state: &mut State, idx: usize, surviving: usize) {
+        let lost = &state.nodes[idx].disk.log[surviving..];
+        state.history.lost_unflushed |= !lost.is_empty();
+        state.history.lost_acked_copy |= self.scenario.budget.lost_machines > 0
+            && state.history.acked.iter().any(|(_, entry)| lost.contains(entry));
+        state.node_mut(idx).lose_power(surviving, self.mutant);
     }
 
     /// Lets a broker's session expire.
@@ -161,7 +169,7 @@ impl Replication {
     /// `api/data/fetch.rs`).
     fn fetch_and_append(&self, state: &mut State, follower: usize) {
         let now = state.now();
-        let request = state.nodes[follower].fetch(self.scenario.durability, self.mutant);
+        let request = state.nodes[follower].fetch(self.mutant);
         let Some(fetch) = request else { return };
         let leader = fetch.to;
         let response = state.node_mut(node_index(leader)).handle_fetch(fetch, now, self.mutant);
@@ -181,7 +189,7 @@ impl Replication {
     fn propose(&self, state: &mut State, idx: usize) {
         let now = state.now();
         let node = state.node_mut(idx);
-        let Some(proposal) = node.propose(now) else { return };
+        let Some(proposal) = node.propose(self.rule, now) else { return };
         let is_in_sync =
             |id| node.metadata.as_ref().is_some_and(|it| it.partition.isr.contains(id));
         let grows = proposal.isr.iter().any(|(id, _)| !is_in_sync(id));
@@ -231,19 +239,30 @@ impl Replication {
         let InFlightProposal { leader, is_awaited, .. } = &mut state.proposals[proposal_idx];
         let leader = *leader;
         if std::mem::take(is_awaited) {
-            state.node_mut(node_index(leader)).on_proposal_result(response, now, self.mutant);
+            state.node_mut(node_index(leader)).on_proposal_result(
+                response,
+                self.rule,
+                now,
+                self.mutant,
+            );
         }
     }
 
     fn start(&self, state: &mut State, idx: usize) {
         let node = &state.nodes[idx];
         let epoch = state.metadata.register(node, &self.settings, self.mutant);
-        if node.may_have_lost_records && !self.scenario.may_lose_unflushed() {
+        if node.disk.is_shortened {
+            state.metadata.report_shortened(node.id, &self.settings);
+        }
+        let needs_flush = self.scenario.durability == Durability::Replicated
+            && !self.scenario.may_lose_unflushed();
+        if node.may_have_lost_records && needs_flush {
             // The model allows another power loss only after all logs are flushed.
-            (0..BROKERS).for_each(|idx| state.node_mut(idx).disk.flush());
+            (0..state.nodes.len()).for_each(|idx| state.node_mut(idx).disk.flush());
         }
         let node = state.node_mut(idx);
         node.may_have_lost_records = false;
+        node.disk.is_shortened = false;
         node.start(epoch);
         if let Some(old) = node.metadata.take() {
             node.apply_metadata(old, self.mutant);
@@ -274,12 +293,11 @@ impl Replication {
         if self.mutant == Some(Mutant::AcksOnlyWithController) && !state.has_controller() {
             return;
         }
-        for idx in 0..BROKERS {
+        for idx in 0..state.nodes.len() {
             if state.nodes[idx].leader_state().is_none() {
                 continue;
             }
-            let acked_offsets =
-                state.node_mut(idx).advance_high_watermark(self.scenario.durability, self.mutant);
+            let acked_offsets = state.node_mut(idx).advance_high_watermark(self.rule, self.mutant);
             let node = &state.nodes[idx];
             if self.exposes_watermark(node) {
                 state.history.exposed_watermark =
@@ -335,7 +353,7 @@ impl Replication {
     /// its leader and epoch, or if no broker still leads in the follower's epoch. In that case the
     /// follower could do nothing with its old metadata.
     fn apply_metadata_eagerly(&self, state: &mut State) {
-        for idx in 0..BROKERS {
+        for idx in 0..state.nodes.len() {
             let node = &state.nodes[idx];
             let next = &state.metadata.partition;
             let Some(process) = &node.process else { continue };
@@ -375,10 +393,9 @@ impl Replication {
             let leads = |node: &Arc<Node>| node.leader_epoch() == Some(fetch.leader_epoch);
             fetch.leader_epoch == metadata.partition.leader_epoch || nodes.iter().any(leads)
         });
-        let cannot_lose_power = budget.power_losses + budget.outages == 0
-            && self.scenario.durability == Durability::Replicated;
+        let cannot_lose_power = budget.power_losses + budget.outages == 0;
         if cannot_lose_power && nodes.iter().any(|node| node.disk.flushed < node.disk.log.len()) {
-            (0..BROKERS).for_each(|idx| state.node_mut(idx).disk.flush());
+            (0..state.nodes.len()).for_each(|idx| state.node_mut(idx).disk.flush());
         }
     }
 }

@@ -10,7 +10,7 @@ use super::spec::{Kind, Spec};
 
 /// The directory of each API, by key. The generator fails for a key that is not listed.
 const DIRS: [(&str, &[i16]); 16] = [
-    ("data", &[0, 1, 2, 21, 23, 10_012, 10_014]),
+    ("data", &[0, 1, 2, 21, 23, 10_012, 10_014, 10_027]),
     ("group", &[10, 11, 12, 13, 14, 15, 16, 42, 68, 69]),
     ("offsets", &[8, 9, 47, 10_000]),
     ("txn", &[22, 24, 25, 26, 27, 28, 61, 65, 66]),

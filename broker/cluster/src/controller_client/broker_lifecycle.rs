@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_base::previous_broker_epoch;
+use bytes::Bytes;
 use engine::metadata::SupportedFeature;
 use error_report::ErrorReport;
 use tokio::sync::Notify;
@@ -291,6 +292,14 @@ fn registration_request(
         max_supported_version: feature.max,
         ..Default::default()
     });
+    let mut unknown = TaggedFields::EMPTY;
+    if info.is_older_copy {
+        unknown.add(Tag::OlderCopy, Bytes::new());
+    }
+    let defaults = lifecycle.node.state().settings.topic_lenient(&config::Properties::new());
+    if defaults.durability == Some(config::Durability::Replicated) {
+        unknown.add(Tag::DefaultsToReplicated, Bytes::new());
+    }
     BrokerRegistrationRequest {
         broker_id: lifecycle.node.id.0,
         cluster_id: Str::from(&*lifecycle.node.cluster_id),
@@ -300,11 +309,7 @@ fn registration_request(
         rack: info.rack.as_deref().map(Str::from),
         log_dirs: vec![info.directory],
         previous_broker_epoch: info.previous_epoch,
-        unknown: if info.is_older_copy {
-            TaggedFields::flag(Tag::OlderCopy)
-        } else {
-            TaggedFields::EMPTY
-        },
+        unknown,
         ..Default::default()
     }
 }

@@ -4,6 +4,7 @@
 mod corruption;
 mod disk_failure;
 pub mod journal;
+mod journal_syncs;
 mod scheduler;
 mod storage_use;
 pub mod strays;
@@ -30,8 +31,14 @@ use self::corruption::CorruptReads;
 pub use self::corruption::REPAIR_HINT;
 pub use self::disk_failure::DiskFailure;
 use self::journal::JournalControl;
+use self::journal_syncs::JournalSyncs;
+pub(crate) use self::journal_syncs::SyncLoad;
 pub use self::scheduler::DiskScheduler;
 use self::storage_use::StorageUse;
+
+/// A sync that takes this long shows that the disk is saturated. A flush may have a second's records to write.
+const SATURATED_JOURNAL_SYNC: Duration = Duration::from_millis(100);
+const SATURATED_FLUSH: Duration = Duration::from_millis(800);
 
 /// The broker-wide state of the log directory.
 pub struct LogManager {
@@ -39,6 +46,7 @@ pub struct LogManager {
     pub metrics: Arc<Metrics>,
     pub log_dir: storage::LogDir,
     pub journal: JournalControl,
+    journal_syncs: JournalSyncs,
     pub scheduler: Arc<DiskScheduler>,
     pub corrupt_reads: CorruptReads,
     /// The number of committed offsets that followers on this broker have truncated.
@@ -91,6 +99,7 @@ impl LogManager {
             scheduler,
             write_offload_min_bytes: usize::try_from(broker.write_offload_min_bytes).unwrap_or(0),
             journal: JournalControl::new(&node, &log_dir, journal_damage),
+            journal_syncs: JournalSyncs::default(),
             corrupt_reads: CorruptReads::default(),
             truncated_committed: Counter::default(),
             verified_bytes: Counter::default(),
@@ -111,6 +120,26 @@ impl LogManager {
             metrics,
             log_dir,
         }
+    }
+
+    /// Runs a sync or a flush in a pool, and records and returns its duration.
+    pub(crate) async fn run_timed<T: Send + 'static>(
+        &self,
+        pool: Pool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> (T, Duration) {
+        let clock = &self.node.world.clock;
+        let started_at = clock.tick();
+        self.metrics.flushes.on_start(started_at);
+        let result = blocking(&*self.node.world.tasks, pool, work).await;
+        let now = clock.tick();
+        self.metrics.flushes.on_end(started_at, now);
+        let saturated =
+            if pool == Pool::Journal { SATURATED_JOURNAL_SYNC } else { SATURATED_FLUSH };
+        if now >= started_at + saturated {
+            self.metrics.flushes.saturated.mark(started_at, now);
+        }
+        (result, now.saturating_sub(started_at))
     }
 
     /// Prepares the directory for loading: moves stray partitions aside and drops their checkpoints.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use config::Durability;
 use engine::log::admit::Origin;
 use engine::replication::held_back::Paths;
 use engine::replication::replica::Event;
@@ -112,15 +111,7 @@ impl Partition {
                     fetcher.on_appended();
                     self.commit(self.role.leader_offsets().high_watermark);
                 }
-                Ok(match self.settings.durability {
-                    Durability::Replicated => self.schedule_flush(),
-                    Durability::Fsync
-                        if self.log.flush_progress().flushed_offset() < self.log.state().end() =>
-                    {
-                        FlushSchedule::Now
-                    }
-                    Durability::Fsync => FlushSchedule::Later,
-                })
+                Ok(self.schedule_flush())
             }
             Err(error) => {
                 // The write may have partly succeeded.
@@ -151,8 +142,11 @@ impl Partition {
         }
     }
 
-    /// Decides when to flush records whose acknowledgements do not wait for fsync.
+    /// Decides when to make the records durable that were just written.
     fn schedule_flush(&mut self) -> FlushSchedule {
+        if self.settings.commit_rule.is_fsync() {
+            return if self.is_sync_due() { FlushSchedule::Now } else { FlushSchedule::Later };
+        }
         match self.settings.flush_after {
             _ if self.is_flush_due() => FlushSchedule::After(Duration::ZERO),
             Some(after) if self.jobs.start_flush_timer() => FlushSchedule::After(after),

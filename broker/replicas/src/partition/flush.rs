@@ -1,16 +1,15 @@
-//! Flushes a partition's log, one job at a time. Appends made during a flush share the next one
-//! (group commit).
+//! Flushes a partition's log with its indexes and snapshots, one job at a time. Acknowledgements do not wait for
+//! that, but for [`super::sync`].
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Durability;
 use engine::disk::{Load, Work};
 use storage::{FlushError, FlushJob, FlushReceipt};
-use world::tasks::{PeriodicYield, Pool, blocking};
+use world::tasks::{PeriodicYield, Pool};
 
-use super::{Partition, PartitionRef, WorkList};
+use super::{Jobs, Partition, PartitionRef};
 use crate::log_manager::{DiskScheduler, LogManager};
 
 /// The minimum number of logs that are flushed by syncing the whole volume. Fewer logs are flushed
@@ -39,34 +38,25 @@ const FLUSHES_PER_YIELD: u32 = 64;
 /// The delay before retrying a flush that failed because the disk was full.
 const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A sync that takes this long shows that the disk is saturated. A flush may have a second's records to write.
-const SATURATED_JOURNAL_SYNC: Duration = Duration::from_millis(100);
-const SATURATED_FLUSH: Duration = Duration::from_millis(800);
-
 impl Partition {
-    /// Whether a flush is running that may have much to write. This excludes `fsync` partitions,
-    /// which are flushed constantly but in small amounts.
-    pub(crate) fn is_flushing_in_bulk(&self) -> bool {
-        self.jobs.is_flushing() && self.settings.durability == Durability::Replicated
-    }
-
     /// Sets how much the log may get between two syncs, and still use the journal.
     pub(crate) fn limit_journal_use(&mut self, scheduler: &DiskScheduler) {
-        let bytes = match self.settings.durability {
-            Durability::Fsync => scheduler.journal_bytes_max(),
-            Durability::Replicated => JOURNAL_REPLICATED_BYTES_MAX,
+        let bytes = if self.settings.commit_rule.is_fsync() {
+            scheduler.journal_bytes_max()
+        } else {
+            JOURNAL_REPLICATED_BYTES_MAX
         };
         self.log.write_policy_mut().set_journal_limit(bytes);
     }
 
     /// Whether acknowledgements wait for large syncs.
     pub fn is_busy(&self, scheduler: &DiskScheduler) -> bool {
-        self.settings.durability == Durability::Fsync
+        self.settings.commit_rule.is_fsync()
             && self.log.flush_progress().bytes_per_sync() >= scheduler.cost.busy_bytes_min()
     }
 
     /// Classifies the writes of an `fsync` partition that is about to append `bytes`.
-    fn disk_load(&self, bytes: usize, scheduler: &DiskScheduler, now: Duration) -> Load {
+    pub(super) fn disk_load(&self, bytes: usize, scheduler: &DiskScheduler, now: Duration) -> Load {
         self.allowance.load(scheduler.cost, self.log.flush_progress().bytes_per_sync(), bytes, now)
     }
 
@@ -89,7 +79,7 @@ impl Partition {
         scheduler: &DiskScheduler,
         now: Duration,
     ) -> DiskWait {
-        if self.settings.durability == Durability::Replicated {
+        if !self.settings.commit_rule.is_fsync() {
             let is_bulk = self.log.flush_progress().bytes_per_sync() >= BULK_REPLICATED_BYTES_MIN;
             return if is_bulk { DiskWait::WhileStalled } else { DiskWait::None };
         }
@@ -104,57 +94,7 @@ impl Partition {
     }
 }
 
-/// Makes these partitions' appends to the journal durable, and sends the acknowledgements that waited for that.
-pub async fn sync_journal(logs: &LogManager, partitions: &[PartitionRef]) {
-    let waiting = partitions
-        .iter()
-        .filter(|partition| partition.borrow().log.flush_progress().needs_journal_sync());
-    let points: Vec<_> = waiting
-        .map(|it| (it, it.borrow_mut().log.flush_progress_mut().begin_journal_sync()))
-        .collect();
-    if points.is_empty() {
-        return;
-    }
-    let journal = Arc::clone(logs.log_dir.journal());
-    // A log that bypasses the journal is counted by its flush.
-    let is_busy = |partition: &Partition| {
-        partition.is_busy(&logs.scheduler) && !partition.log.flush_progress().has_bypassed_journal()
-    };
-    let busy_count = points.iter().filter(|(it, _)| is_busy(&it.borrow())).count();
-    let _busy = logs.scheduler.count_busy_logs(busy_count);
-    let now = logs.node.world.clock.tick();
-    let is_live = |partition: &Partition| {
-        partition.settings.durability == Durability::Fsync
-            && partition.disk_load(0, &logs.scheduler, now) == Load::Live
-    };
-    let has_live_traffic = points.iter().any(|(it, _)| is_live(&it.borrow()));
-    if has_live_traffic {
-        logs.scheduler.begin_journal_sync();
-    }
-    let (result, duration) = run_timed(logs, Pool::Journal, move || journal.sync()).await;
-    if has_live_traffic {
-        logs.scheduler.record_journal_sync(duration);
-    } else if busy_count > 0 {
-        logs.scheduler.record_bulk_sync(duration);
-    }
-    if let Err(error) = result {
-        let reason = format!("cannot sync {}: {error}", logs.log_dir.journal().path().display());
-        points.iter().for_each(|(partition, _)| partition.borrow_mut().fail(&reason));
-        return logs.disk_failure.report(&reason);
-    }
-    for (partition, point) in points {
-        let mut partition = partition.borrow_mut();
-        if partition.is_attached() {
-            partition.log.flush_progress_mut().complete_journal_sync(point);
-            if partition.settings.durability == Durability::Fsync {
-                partition.maybe_advance_high_watermark();
-            }
-        }
-    }
-}
-
-/// Starts a flush unless one is running, and repeats it while newer records also need an immediate
-/// flush. A failed flush takes the whole log directory offline, because the state of the disk is
+/// Starts a flush unless one is running. A failed flush takes the whole log directory offline, because the state of the disk is
 /// unknown.
 pub fn flush(logs: &Arc<LogManager>, partition: &PartitionRef) {
     if let Some(job) = begin_flush(partition) {
@@ -168,80 +108,51 @@ pub(crate) fn resume_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job
     spawn_flush(logs, partition, job);
 }
 
-/// Runs a started flush in the background. On a full disk, it retries until there is space.
-fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJob) {
-    let supervisor = &logs.node.supervisor;
-    let logs = Arc::clone(logs);
-    let partition = Rc::clone(partition);
-    supervisor.spawn_essential("flush", async move {
-        let mut warned = false;
-        loop {
-            let work = move || {
-                let result = job.run();
-                (job, result)
-            };
-            // Nobody waits for the flush of records that the journal has.
-            let is_busy = partition.borrow().is_busy(&logs.scheduler)
-                && partition.borrow().log.flush_progress().has_bypassed_journal();
-            let busy = logs.scheduler.count_busy_logs(usize::from(is_busy));
-            let ((returned_job, result), duration) = run_timed(&logs, Pool::Flush, work).await;
-            drop(busy);
-            if is_busy {
-                logs.scheduler.record_bulk_sync(duration);
-            }
-            job = returned_job;
-            match result {
-                Ok(receipt) => {
-                    if !complete_flush(&partition, receipt) {
-                        return;
-                    }
-                    match begin_flush(&partition) {
-                        Some(next) => job = next,
-                        None => return,
-                    }
-                }
-                Err(error) if error.is_full() && !logs.node.lifecycle.is_stopping() => {
-                    if !partition.borrow().is_attached() {
-                        return partition.borrow_mut().jobs.end_flush();
-                    }
-                    if !std::mem::replace(&mut warned, true) {
-                        let partition = partition.borrow();
-                        tracing::warn!(
-                            partition = %partition.name(),
-                            %error,
-                            "flush is waiting for free disk space or file descriptors"
-                        );
-                    }
-                    logs.node.world.clock.sleep(DISK_FULL_BACKOFF).await;
-                }
-                Err(error) => return fail_flush(&logs, &partition, &error),
+/// Runs a started flush in the background.
+fn spawn_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job: FlushJob) {
+    let (task_logs, partition) = (Arc::clone(logs), Rc::clone(partition));
+    logs.node.supervisor.spawn_essential("flush", async move {
+        match run_until_space_is_free(&task_logs, &partition, job, FlushJob::run).await.0 {
+            Ok(receipt) => complete_flush(&partition, receipt),
+            Err(error) => {
+                fail_flush(&task_logs, &partition, &error);
+                partition.borrow_mut().jobs.end_flush();
             }
         }
     });
 }
 
-/// Runs flush work in a pool, and records and returns its duration.
-async fn run_timed<T: Send + 'static>(
+/// Runs a sync or a flush, and repeats it while the disk is full. Returns the result and duration of the last attempt.
+pub(super) async fn run_until_space_is_free<J: Send + 'static, T: Send + 'static>(
     logs: &LogManager,
-    pool: Pool,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> (T, Duration) {
-    let clock = &logs.node.world.clock;
-    let started_at = clock.tick();
-    logs.metrics.flushes.on_start(started_at);
-    let result = blocking(&*logs.node.world.tasks, pool, work).await;
-    let now = clock.tick();
-    logs.metrics.flushes.on_end(started_at, now);
-    if now
-        >= started_at + if pool == Pool::Journal { SATURATED_JOURNAL_SYNC } else { SATURATED_FLUSH }
-    {
-        logs.metrics.flushes.saturated.mark(started_at, now);
+    partition: &PartitionRef,
+    mut job: J,
+    run: fn(&mut J) -> Result<T, FlushError>,
+) -> (Result<T, FlushError>, Duration) {
+    let mut has_warned = false;
+    loop {
+        let work = move || (run(&mut job), job);
+        let ((result, returned_job), duration) = logs.run_timed(Pool::Flush, work).await;
+        let may_retry = !logs.node.lifecycle.is_stopping() && partition.borrow().is_attached();
+        let error = match result {
+            Err(error) if error.is_full() && may_retry => error,
+            result => return (result, duration),
+        };
+        if !std::mem::replace(&mut has_warned, true) {
+            let partition = partition.borrow();
+            tracing::warn!(
+                partition = %partition.name(),
+                %error,
+                "flush is waiting for free disk space or file descriptors"
+            );
+        }
+        job = returned_job;
+        logs.node.world.clock.sleep(DISK_FULL_BACKOFF).await;
     }
-    (result, now.saturating_sub(started_at))
 }
 
 /// Flushes partitions: a few individually, without waiting, or many in bulk.
-pub async fn flush_all(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
+pub(crate) async fn flush_all(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
     if partitions.len() < BULK_FLUSH_MIN_LOGS {
         partitions.iter().for_each(|partition| flush(logs, partition));
     } else {
@@ -265,12 +176,10 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
         let result = FlushJob::run_all(&mut jobs, &root);
         (jobs, result)
     };
-    match run_timed(logs, Pool::Flush, work).await.0 {
+    match logs.run_timed(Pool::Flush, work).await.0 {
         (_, Ok(receipts)) => {
             for (partition, receipt) in started.iter().zip(receipts) {
-                if complete_flush(partition, receipt) {
-                    flush(logs, partition);
-                }
+                complete_flush(partition, receipt);
                 yielder.step().await;
             }
         }
@@ -281,90 +190,64 @@ async fn flush_in_bulk(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
         }
         (_, Err(error)) => {
             // Do not yield here: no other task may continue with a log whose flush has failed.
-            started.iter().for_each(|partition| fail_flush(logs, partition, &error));
+            for partition in &started {
+                fail_flush(logs, partition, &error);
+                partition.borrow_mut().jobs.end_flush();
+            }
         }
     }
 }
 
-/// Applies the result of a flush. Returns whether another flush is needed.
-pub(super) fn complete_flush(partition: &PartitionRef, receipt: FlushReceipt) -> bool {
+fn complete_flush(partition: &PartitionRef, receipt: FlushReceipt) {
     let mut partition = partition.borrow_mut();
     partition.jobs.end_flush();
-    if !partition.is_attached() {
-        return false;
+    if partition.is_attached() {
+        partition.log.complete_flush(receipt);
+        partition.on_synced();
     }
-    let flushed_offset = partition.log.complete_flush(receipt);
-    let is_fsync = partition.settings.durability == Durability::Fsync;
-    if is_fsync {
-        partition.maybe_advance_high_watermark();
-    }
-    // Flush even if no producer waits any more: the next leader cannot commit unflushed records.
-    let has_unflushed = flushed_offset < partition.log.state().end();
-    let is_awaited = (is_fsync && has_unflushed) || partition.is_flush_due();
-    let is_queued = partition.work_lists.contains(WorkList::SegmentSync);
-    (is_awaited && partition.log.needs_flush() && !is_queued)
-        || partition.jobs.is_flush_awaited(flushed_offset)
 }
 
-fn fail_flush(logs: &Arc<LogManager>, partition: &PartitionRef, error: &FlushError) {
+/// Takes the log offline after a failed sync or flush.
+pub(super) fn fail_flush(logs: &Arc<LogManager>, partition: &PartitionRef, error: &FlushError) {
     let mut partition = partition.borrow_mut();
+    if error.is_full() && !partition.is_attached() && !logs.node.lifecycle.is_stopping() {
+        // The log is being deleted.
+        return;
+    }
     tracing::error!(
         partition = %partition.name(), %error,
         "flush failed; writes are disabled until the broker restarts"
     );
     partition.fail(&error.to_string());
-    partition.jobs.end_flush();
     logs.report_disk_error(error, error.is_full());
 }
 
-/// Waits until all records written so far are flushed, or the log is detached or has failed.
-pub async fn wait_until_flushed(logs: &Arc<LogManager>, partition: &PartitionRef) {
-    let (end, jobs_done) = {
-        let mut partition = partition.borrow_mut();
-        let end = partition.log.state().end();
-        partition.jobs.await_flush(end);
-        (end, partition.jobs.done())
-    };
-    loop {
-        let notified = jobs_done.notified();
-        {
-            let partition = partition.borrow();
-            let cannot_flush = !partition.is_attached() || partition.log.failure().is_some();
-            // The log may have been truncated in the meantime.
-            let end = end.min(partition.log.state().end());
-            if cannot_flush || partition.log.flush_progress().flushed_offset() >= end {
-                return;
-            }
-        }
-        flush(logs, partition);
-        notified.await;
-    }
-}
-
-/// If a flush is running, waits for the partition's next job to end.
-pub(crate) async fn wait_for_current_flush(partition: &PartitionRef) {
-    let jobs_done = partition.borrow().jobs.done();
-    if partition.borrow().jobs.is_flushing() {
-        jobs_done.notified().await;
-    }
-}
-
-/// Waits until no flush, compaction or removal job is running. No job starts before the caller's
-/// next await, and none ever starts on a detached partition.
-pub(crate) async fn wait_for_jobs(partition: &PartitionRef) {
-    // Interrupt compaction instead of waiting for a pass over the whole log.
-    partition.borrow().log.compaction().interrupt();
+/// Waits until the running jobs no longer satisfy `is_busy`.
+pub(crate) async fn wait_while(partition: &PartitionRef, is_busy: fn(&Jobs) -> bool) {
     let jobs_done = partition.borrow().jobs.done();
     loop {
         let notified = jobs_done.notified();
-        if partition.borrow().jobs.is_idle() {
+        if !is_busy(&partition.borrow().jobs) {
             return;
         }
         notified.await;
     }
 }
 
-pub(super) fn begin_flush(partition: &PartitionRef) -> Option<FlushJob> {
+/// Waits until no flush or truncation is running.
+pub(crate) async fn wait_for_current_flush(partition: &PartitionRef) {
+    wait_while(partition, Jobs::is_flushing).await;
+}
+
+/// Waits until no sync, flush, compaction or removal job is running. No job starts before the caller's
+/// next await, and none ever starts on a detached partition.
+pub(crate) async fn wait_for_jobs(partition: &PartitionRef) {
+    // Interrupt compaction instead of waiting for a pass over the whole log.
+    partition.borrow().log.compaction().interrupt();
+    wait_while(partition, Jobs::is_busy).await;
+}
+
+fn begin_flush(partition: &PartitionRef) -> Option<FlushJob> {
     let mut partition = partition.borrow_mut();
     if partition.jobs.is_flushing() || !partition.is_attached() {
         return None;

@@ -5,15 +5,18 @@
 use std::time::Duration;
 
 use engine::fetch_session::PartitionFetch;
+use engine::metadata::is_internal;
+use engine::replication::commit::{CommitRule, Stored};
 use engine::replication::follower;
 use engine::replication::replica::{Event, TruncationKind};
 use engine::{LeaderEpoch, Now};
 use storage::RemoveJob;
 use wire::ErrorCode;
 use wire::fetch::response::PartitionData;
+use wire::report_syncs::request::SyncedPartition;
 
 use super::parts::role::LeaderOffsets;
-use super::{FetcherKey, FlushPolicy, Partition, Settings};
+use super::{FetcherKey, FetcherKind, Partition, Settings};
 
 /// The result of processing the leader's fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,13 +37,17 @@ impl Partition {
     /// Returns the key of the fetcher that replicates this partition, if this replica is a
     /// follower.
     pub fn fetcher_key(&self) -> Option<FetcherKey> {
-        let is_in_sync = self.settings.is_in_isr();
-        let key = FetcherKey::new(
-            self.role.replica().remote_leader()?,
-            self.settings.durability,
-            is_in_sync,
-        );
-        Some(FetcherKey { via_bucket: is_in_sync && self.settings.replicates_via_bucket, ..key })
+        let leader = self.role.replica().remote_leader()?;
+        let kind = if !self.settings.is_in_isr() {
+            FetcherKind::CatchUp
+        } else if self.settings.replicates_via_bucket {
+            FetcherKind::ViaBucket
+        } else if is_internal(&self.name().topic) {
+            FetcherKind::Coordinators
+        } else {
+            FetcherKind::Direct
+        };
+        Some(FetcherKey { leader, kind })
     }
 
     /// Whether consumers may fetch from this follower, which requires it to be in the committed
@@ -54,11 +61,13 @@ impl Partition {
     }
 
     /// Returns the next fetch for this partition, or `None` while it is backing off or waiting for
-    /// a flush or truncation. If `max_bytes` is 0, any records in the response are ignored.
+    /// a sync or truncation. If `max_bytes` is 0, any records in the response are ignored.
     pub fn next_fetch(&mut self, now: Now, max_bytes: i32) -> Option<PartitionFetch> {
-        let may_fetch = self.role.fetching()?.may_fetch(now) && !self.must_flush_before_fetch();
+        let may_fetch = self.role.fetching()?.may_fetch(now) && !self.must_sync_before_fetch();
+        let Stored { written, synced } = self.stored();
         may_fetch.then(|| PartitionFetch {
-            fetch_offset: self.log.state().end(),
+            fetch_offset: written,
+            unsynced_from: (synced < written).then_some(synced),
             max_bytes,
             current_leader_epoch: self.leader_epoch().0,
             last_fetched_epoch: self.log.latest_epoch().map_or(-1, |epoch| epoch.0),
@@ -66,16 +75,36 @@ impl Partition {
         })
     }
 
-    /// Whether the log must be flushed before the next fetch. A replica below the leader's high
-    /// watermark cannot join the ISR, so it catches up without flushing.
-    pub fn must_flush_before_fetch(&self) -> bool {
-        let end = self.log.state().end();
-        let requires_flush = match self.fetcher_key().map(|key| key.flush_policy) {
-            None | Some(FlushPolicy::NoFlush) => false,
-            Some(FlushPolicy::BeforeEachFetch) => true,
-            Some(FlushPolicy::BeforeJoiningIsr) => end >= self.role.leader_offsets().high_watermark,
-        };
-        requires_flush && self.log.flush_progress().flushed_offset() < end
+    /// Whether this follower fetches again only once its log is synced.
+    pub fn must_sync_before_fetch(&self) -> bool {
+        let Stored { written, synced } = self.stored();
+        if synced == written || self.role.replica().remote_leader().is_none() {
+            return false;
+        }
+        if self.settings.is_in_isr() {
+            // A leader of 0.4.0 takes the fetch offset for the synced offset.
+            return self.settings.commit_rule == CommitRule::SyncedByAll;
+        }
+        // Once it has caught up, the high watermark waits for it to join. That wait must not include the sync of all
+        // that it has copied.
+        written >= self.role.leader_offsets().high_watermark
+    }
+
+    /// Returns how far this follower has synced its log, if the leader waits for that.
+    pub fn sync_report(&self) -> Option<SyncedPartition> {
+        if self.settings.commit_rule != CommitRule::SyncedByAllButOne || !self.settings.is_in_isr()
+        {
+            return None;
+        }
+        let synced_offset = self.stored().synced;
+        Some(SyncedPartition {
+            topic_id: self.id.topic,
+            index: self.id.index,
+            leader_epoch: self.leader_epoch().0,
+            synced_offset,
+            last_synced_epoch: self.log.epochs().epoch_of(synced_offset - 1)?.0,
+            ..Default::default()
+        })
     }
 
     /// Returns the end of the backoff after a failed fetch, if this follower is backing off.

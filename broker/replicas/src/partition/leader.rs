@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use config::Durability;
 use engine::fetch_session::PartitionFetch;
 use engine::metadata::Image;
 use engine::replication::leader::{self, IsrProposal};
@@ -12,6 +11,7 @@ use engine::replication::replica_selector::select_read_replica;
 use engine::replication::traffic::TrafficMeter;
 use engine::replication::via_bucket::{Fallback, Staging};
 use engine::{BrokerId, LeaderEpoch, Now, Offset};
+use wire::report_syncs::request::SyncedPartition;
 
 use super::{Partition, PartitionUnavailable};
 
@@ -21,25 +21,17 @@ impl Partition {
         self.is_leader().then_some(self.settings.partition_state.leader_epoch)
     }
 
-    /// Returns the offset below which this replica has stored all records: written, or flushed for
-    /// `fsync` topics.
-    pub(super) fn stored_offset(&self) -> Offset {
-        match self.settings.durability {
-            Durability::Replicated => self.log.state().end(),
-            Durability::Fsync => self.log.flush_progress().flushed_offset(),
-        }
-    }
-
     /// On the leader, recomputes the high watermark and sends due acknowledgements. Call it when
     /// the log or a follower's progress changes.
     pub(super) fn maybe_advance_high_watermark(&mut self) {
-        let stored_offset = self.stored_offset();
+        let (log, rule) = (self.stored(), self.settings.commit_rule);
         let Some(progress) = self.role.progress_mut() else { return };
-        let watermark = progress.high_watermark(stored_offset, self.settings.min_isr());
+        let watermark = progress.high_watermark(log, rule, self.settings.min_isr());
         let ack_limit = match self.acks.is_stopping() {
             // Any replica that has the committed records may lead next.
-            true => watermark.min(stored_offset),
-            false => progress.leader_ack_limit(stored_offset),
+            true => watermark,
+            // If the leader has the slowest disk, a record is committed before the leader has synced it.
+            false => progress.leader_ack_limit(rule.confirmed(log).max(watermark)),
         };
         self.acks.acknowledge_local(ack_limit, self.log.state().start());
         self.commit(watermark);
@@ -60,6 +52,10 @@ impl Partition {
                 follower,
                 broker_epoch: epoch,
                 offset: request.fetch_offset,
+                synced: request
+                    .unsynced_from
+                    .unwrap_or(request.fetch_offset)
+                    .min(request.fetch_offset),
                 log_start: request.log_start_offset,
                 leader_end: end,
                 may_join,
@@ -72,6 +68,26 @@ impl Partition {
             }
             self.maybe_advance_high_watermark();
         }
+    }
+
+    /// Records that a follower has synced more of its log, unless that log differs from this one. Returns whether it did.
+    pub fn on_sync_report(
+        &mut self,
+        (follower, epoch): (BrokerId, i64),
+        report: &SyncedPartition,
+    ) -> bool {
+        let synced = report.synced_offset;
+        let is_same_log = report.leader_epoch == self.leader_epoch().0
+            && (1..=self.log.state().end()).contains(&synced)
+            && self.log.epochs().epoch_of(synced - 1)
+                == Some(LeaderEpoch(report.last_synced_epoch));
+        let is_recorded = is_same_log
+            && self
+                .role
+                .progress_mut()
+                .is_some_and(|it| it.on_sync_report(follower, epoch, synced));
+        self.maybe_advance_high_watermark();
+        is_recorded
     }
 
     /// Whether the controller would accept a follower into the ISR.
@@ -183,12 +199,12 @@ impl Partition {
         lag_max: Duration,
         image: &Image,
     ) -> Option<IsrProposal> {
-        let end = self.log.state().end();
+        let log = self.stored();
         let progress = self.role.progress_mut()?;
         let was_waiting = progress.has_joining_follower();
         let settings = &self.settings;
         let may_join = |id| image.may_join_isr(id, &settings.partition_state, settings.min_isr());
-        let proposal = progress.propose_isr(end, now, lag_max, &may_join);
+        let proposal = progress.propose_isr(log, settings.commit_rule, now, lag_max, &may_join);
         if progress.expire_handover(now) || (was_waiting && !progress.has_joining_follower()) {
             // A successor or a joining follower no longer holds back acknowledgements.
             self.maybe_advance_high_watermark();

@@ -1,9 +1,9 @@
 //! One replica of a partition on the shard that owns it: its log, its role, and the requests that wait for it.
 //!
 //! ```text
-//! append ──► log.admit ──► log.write at the end of the event loop iteration ──► replicated: stored
-//!                                                               └───► fsync: journal sync or flush ──► stored
-//! stored by the whole ISR ──► committed ──► producers are acknowledged, fetches are woken
+//! append ──► log.admit ──► log.write at the end of the event loop iteration ──► written
+//!                                                               └───► fsync: sync of the journal or the segment
+//! stored as the commit rule requires ──► committed ──► producers are acknowledged, fetches are woken
 //! ```
 //!
 //! A [`Partition`] coordinates these parts. Other modules may read them, but only this one changes the log's records or
@@ -32,6 +32,7 @@ mod mirror;
 mod parts;
 mod read;
 mod settings;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod tier;
@@ -55,16 +56,17 @@ use storage::partition_log::{SegmentList, TailCache};
 pub(crate) use self::append::FlushSchedule;
 pub use self::dirty_partitions::DirtyPartitions;
 pub use self::error::{AppendRejection, PartitionUnavailable};
-pub use self::fetcher_key::{FetcherKey, FlushPolicy};
+pub use self::fetcher_key::{FetcherKey, FetcherKind};
+pub use self::flush::flush;
 pub(crate) use self::flush::{
-    BULK_FLUSH_MIN_LOGS, DiskWait, resume_flush, wait_for_current_flush, wait_for_jobs,
+    BULK_FLUSH_MIN_LOGS, DiskWait, flush_all, resume_flush, wait_for_current_flush, wait_for_jobs,
+    wait_while,
 };
-pub use self::flush::{flush, flush_all, sync_journal, wait_until_flushed};
 pub use self::follower::FetchOutcome;
 pub use self::mirror::MirrorRole;
 use self::parts::acks::PendingAcks;
 pub use self::parts::acks::{Acks, AppendOutcome, AppendResult};
-use self::parts::jobs::Jobs;
+pub(crate) use self::parts::jobs::Jobs;
 use self::parts::readded::Readded;
 use self::parts::readers::Readers;
 use self::parts::remote_check::RemoteCheck;
@@ -74,6 +76,8 @@ pub(crate) use self::parts::work_lists::WorkList;
 use self::parts::work_lists::WorkLists;
 pub use self::read::{FetchIsolation, Location};
 pub use self::settings::Settings;
+pub use self::sync::SyncedFollowers;
+pub(crate) use self::sync::sync_records;
 pub use self::uploads::{TieredReplica, UploadBacklog};
 pub use self::wait::{FetchWait, FetchWaiters};
 
@@ -93,6 +97,8 @@ pub struct Partition {
     remote_check: RemoteCheck,
     readded: Readded,
     via_bucket: ViaBucket,
+    /// Set while a fetcher replicates this partition.
+    synced_followers: Option<Rc<SyncedFollowers>>,
     /// The newest segment with a corrupt batch, if there is no other replica to copy it from.
     corrupt_segment: Option<Offset>,
     traffic: TrafficMeter,
@@ -115,6 +121,7 @@ impl Partition {
             remote_check: RemoteCheck::default(),
             readded: Readded::default(),
             via_bucket: ViaBucket::default(),
+            synced_followers: None,
             corrupt_segment: None,
             traffic: TrafficMeter::default(),
             allowance: Allowance::default(),
@@ -243,8 +250,6 @@ impl Partition {
         self.log.mark_unreplicated(self.acks.leader_ack_end());
         self.acks.fail_unavailable(reason);
         self.readers.wake_all();
-        // A running flush no longer matters to the tasks that wait for it.
-        self.jobs.done().notify_waiters();
         std::mem::replace(&mut self.log, placeholder)
     }
 
@@ -262,6 +267,7 @@ impl Partition {
         let end = self.log.state().end();
         let facts = Facts {
             assignment: &self.settings.partition_state,
+            is_log_counted_on: self.settings.is_log_counted_on,
             end,
             high_watermark: self.log.state().high_watermark(),
             is_writing: self.log.queue().has_write_job(),

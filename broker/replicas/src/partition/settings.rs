@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Durability;
 use engine::log::LogConfig;
 use engine::metadata::is_internal;
+use engine::replication::commit::CommitRule;
 use engine::tier::ManifestPointer;
 use engine::{BrokerId, TopicPartition};
 
@@ -19,8 +19,7 @@ pub struct Settings {
     /// Whether the topic is deleted, and can come back. Retention and compaction then pause.
     pub is_deleted: bool,
     pub log: Arc<LogConfig>,
-    /// Whether acknowledgements wait for fsync.
-    pub(crate) durability: Durability,
+    pub(crate) commit_rule: CommitRule,
     /// The number of unflushed records that triggers a flush (`flush.messages`).
     pub(crate) flush_records: i64,
     /// The longest time a record may stay unflushed (`flush.ms`), if shorter than the shard's flush
@@ -38,6 +37,8 @@ pub struct Settings {
     pub broker_id: BrokerId,
     /// The partition's leader, replicas and ISR.
     pub(crate) partition_state: engine::metadata::Partition,
+    /// Whether an election may count on this replica's log, so that it must not be discarded yet.
+    pub(crate) is_log_counted_on: bool,
     /// How long the files of a deleted segment are kept (`file.delete.delay.ms`).
     pub(crate) delete_delay: Duration,
     /// The committed pointer to the manifest that lists the partition's remote segments, if it has
@@ -108,11 +109,11 @@ impl Settings {
         self.follower_throttled && !self.is_in_isr()
     }
 
-    /// Whether to ask the controller to remove this corrupt replica from the ISR or the eligible
-    /// leader replicas (ELR). A leader stays while no other in-sync replica could take over.
+    /// Whether to ask the controller to stop counting on this corrupt replica.
+    /// A leader stays while no other in-sync replica could take over.
     pub fn should_resign(&self) -> bool {
         let partition_state = &self.partition_state;
-        partition_state.relies_on(self.broker_id)
+        self.is_log_counted_on
             && (partition_state.leader != Some(self.broker_id) || partition_state.isr.len() > 1)
     }
 }

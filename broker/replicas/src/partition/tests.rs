@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use broker_base::ids::PartitionId;
 use bytes::{Bytes, BytesMut};
-use config::Durability;
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::metadata::Partition as PartitionMetadata;
+use engine::replication::commit::CommitRule;
 use engine::replication::replica::TruncationKind;
 use engine::tier::{ManifestPointer, ObjectId};
 use engine::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition};
@@ -25,7 +25,6 @@ use world::real::{RealDisk, RealOptions};
 use world::simulated::{Simulation, SimulationOptions};
 
 use super::FetchOutcome;
-use crate::partition::flush::{begin_flush, complete_flush};
 use crate::partition::{Acks, AppendOutcome, AppendRejection, Partition, Settings};
 
 fn at(ms: u64) -> Now {
@@ -51,12 +50,14 @@ fn follower_on(disk: Arc<dyn Disk>, dir: &Path) -> Partition {
         removing: Vec::new(),
         last_known_elr: Vec::new(),
         truncations: Vec::new(),
+        disks: engine::metadata::ReplicaDisks::default(),
     };
     let settings = Settings {
         name: TopicPartition::new("t", 0),
         is_deleted: false,
         log: Arc::new(LogConfig::default()),
-        durability: Durability::Replicated,
+        commit_rule: CommitRule::Written,
+        is_log_counted_on: true,
         flush_records: i64::MAX,
         flush_after: None,
         min_insync_replicas: 1,
@@ -165,11 +166,11 @@ fn previous_leaders_high_watermark_is_forgotten() {
     let data = PartitionData { high_watermark: 100, records, ..Default::default() };
     assert_eq!(partition.append_as_follower(&request, &data, at(0)), FetchOutcome::Records);
     partition.write(at(0)).expect("the log is writable");
-    assert!(!partition.must_flush_before_fetch(), "the replica is far below the high watermark");
+    assert!(!partition.must_sync_before_fetch(), "the replica is far below the high watermark");
     settings.partition_state.leader = Some(BrokerId(3));
     settings.partition_state.leader_epoch = LeaderEpoch(1);
     partition.configure(settings);
-    assert!(partition.must_flush_before_fetch());
+    assert!(partition.must_sync_before_fetch());
 }
 
 /// Consumers ask for the end offset of an epoch, and reset their position if the epoch is unknown.
@@ -205,11 +206,11 @@ fn produce(partition: &mut Partition, value: &str) -> oneshot::Receiver<AppendOu
 /// Otherwise a replica that becomes leader cannot commit the record, which stays unreadable until
 /// the next write.
 #[test]
-fn records_written_during_a_flush_are_flushed_without_pending_acks() {
+fn records_written_during_a_sync_are_synced_without_pending_acks() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&dir.path().join("data"));
     let mut settings = partition.settings.clone();
-    settings.durability = Durability::Fsync;
+    settings.commit_rule = CommitRule::SyncedByAllButOne;
     settings.partition_state.leader = Some(settings.broker_id);
     partition.configure(settings.clone());
     let partition = Rc::new(RefCell::new(partition));
@@ -219,13 +220,13 @@ fn records_written_during_a_flush_are_flushed_without_pending_acks() {
         partition.write(at(0)).expect("the log is writable");
     };
     write("one");
-    let mut job = begin_flush(&partition).expect("the record is unflushed");
+    let job = partition.borrow_mut().begin_record_sync().expect("the record is unsynced");
     write("another");
     // The partition briefly has no leader, which fails the pending appends.
     settings.partition_state.leader = None;
     partition.borrow_mut().configure(settings);
-    let ticket = job.run().expect("the flush succeeds");
-    assert!(complete_flush(&partition, ticket), "there is more to flush");
+    let end = job.run().expect("the sync succeeds");
+    assert!(partition.borrow_mut().complete_record_sync(end).is_some(), "there is more to sync");
 }
 
 /// Otherwise one offset could have two different records, one local and one remote.
@@ -343,4 +344,52 @@ fn a_compacted_log_from_an_earlier_assignment_is_replicated_again_if_it_is_behin
         }
         assert_eq!(partition.log.state().end(), end);
     }
+}
+
+fn fsync_follower(dir: &Path, rule: CommitRule) -> Partition {
+    let mut partition = follower(dir);
+    partition.configure(Settings { commit_rule: rule, ..partition.settings.clone() });
+    let request = partition.next_fetch(at(0), i32::MAX).expect("a fetch is due");
+    let records = Some(Bytes::from(batch(0)).into());
+    let data = PartitionData { high_watermark: 1, records, ..Default::default() };
+    assert_eq!(partition.append_as_follower(&request, &data, at(0)), FetchOutcome::Records);
+    partition.write(at(0)).expect("the log is writable");
+    partition
+}
+
+fn sync(partition: &mut Partition) {
+    let job = partition.begin_record_sync().expect("a record is unsynced");
+    assert!(partition.complete_record_sync(job.run().expect("the sync succeeds")).is_none());
+}
+
+#[test]
+fn follower_fetches_while_it_syncs_and_says_how_far_it_has_synced() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut partition = fsync_follower(&dir.path().join("data"), CommitRule::SyncedByAllButOne);
+    let fetch = partition.next_fetch(at(0), i32::MAX).expect("a fetch is due");
+    assert_eq!((fetch.fetch_offset, fetch.unsynced_from), (1, Some(0)));
+    sync(&mut partition);
+    assert_eq!(partition.sync_report().map(|it| it.synced_offset), Some(1));
+    assert_eq!(partition.next_fetch(at(0), i32::MAX).map(|it| it.unsynced_from), Some(None));
+}
+
+/// Its leader may run 0.4.0, which knows neither the synced offset nor the report.
+#[test]
+fn follower_syncs_before_it_fetches_until_the_upgrade_is_finalized() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut partition = fsync_follower(&dir.path().join("data"), CommitRule::SyncedByAll);
+    assert_eq!(partition.next_fetch(at(0), i32::MAX), None);
+    sync(&mut partition);
+    assert_eq!(partition.sync_report(), None);
+    assert_eq!(partition.next_fetch(at(0), i32::MAX).map(|it| it.fetch_offset), Some(1));
+}
+
+/// After a power loss, the log would seem to have been shortened by damage.
+#[test]
+fn checkpoint_has_no_high_watermark_above_the_synced_offset() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut partition = fsync_follower(&dir.path().join("data"), CommitRule::SyncedByAllButOne);
+    assert_eq!((partition.offsets().high_watermark, partition.checkpoint().high_watermark), (1, 0));
+    sync(&mut partition);
+    assert_eq!(partition.checkpoint().high_watermark, 1);
 }

@@ -112,7 +112,7 @@ impl Partition {
 
     /// The offsets to store in the checkpoint files. They are lowered while a truncation is planned or running.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
-        match self.role.replica().state() {
+        let mut checkpoint = match self.role.replica().state() {
             State::TruncationPlanned(plan) | State::Truncating(plan) if plan.is_full() => {
                 self.log.checkpoint_before_start_at(plan.to)
             }
@@ -120,7 +120,12 @@ impl Partition {
                 self.log.checkpoint_before_truncation(plan.to)
             }
             _ => self.log.checkpoint(),
+        };
+        if self.settings.commit_rule.is_fsync() {
+            // A log that ends below its stored high watermark counts as damaged, and the slowest disk may.
+            checkpoint.high_watermark = checkpoint.high_watermark.min(self.stored().synced);
         }
+        checkpoint
     }
 
     /// Reports that the checkpoint files record the result of `plan`.

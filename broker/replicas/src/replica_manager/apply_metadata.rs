@@ -87,8 +87,9 @@ impl ReplicaManager {
         self.notify(|listener| listener.on_settings(&state.settings.broker));
         let mut config_cache = TopicConfigCache::default();
         let mut settings = |id| self.partition_settings_cached(state, id, &mut config_cache);
-        // A change of the broker settings or of the tiering mode affects every partition.
-        let has_new_mode = state.image.only_reads_bucket() != previous.image.only_reads_bucket();
+        // A change of the broker settings, the tiering mode or the default durability affects every partition.
+        let has_new_mode = state.image.only_reads_bucket() != previous.image.only_reads_bucket()
+            || state.image.syncs_by_default() != previous.image.syncs_by_default();
         if state.settings != previous.settings || has_new_mode {
             for partition in self.open_partitions() {
                 let id = partition.borrow().id();
@@ -128,6 +129,8 @@ impl ReplicaManager {
         if *partition.borrow().settings() != settings {
             let pointer_changed = settings.tier != partition.borrow().settings().tier;
             partition.borrow_mut().configure(settings);
+            // Records that were written under `replicated` may now need a sync.
+            self.sync_if_due(partition);
             self.announce_change(partition);
             if pointer_changed {
                 // Segments that were just uploaded may now be deleted locally.
@@ -149,7 +152,7 @@ impl ReplicaManager {
         if self.is_unreadable(id) {
             // Keep the log while there is no leader: it may be the only copy, and an operator can
             // repair it.
-            if partition_state.relies_on(*broker_id) {
+            if settings.is_log_counted_on {
                 self.corruption_found.notify_one();
             } else if partition_state.leader.is_some() {
                 self.replace_unreadable(id);

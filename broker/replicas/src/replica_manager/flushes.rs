@@ -1,22 +1,25 @@
-//! Makes a shard's appends durable: small ones with a sync of the journal, and the others with a flush of their log.
-//! The logs of small ones are flushed later, at an even pace (ADR 0042). Busy logs on a slow disk are flushed
+//! Makes a shard's appends durable: small ones with a sync of the journal, and the others with a sync of their segments.
+//! The logs are flushed later, those of small appends at an even pace (ADR 0042). Busy logs on a slow disk are synced
 //! together (ADR 0057).
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use broker_base::ids::PartitionId;
 use engine::disk::Work;
+use engine::log::durable::SyncPoint;
 use engine::log::writeback::{Progress, WritebackQueue};
 use storage::WritebackJob;
 use tokio::sync::Notify;
 use world::tasks::{Pool, blocking};
 
 use super::ReplicaManager;
+use crate::log_manager::SyncLoad;
 use crate::partition::{
-    DiskWait, FlushSchedule, PartitionRef, WorkList, flush, flush_all, sync_journal,
-    wait_for_current_flush,
+    DiskWait, FlushSchedule, Jobs, PartitionRef, WorkList, flush, flush_all, sync_records,
+    wait_for_current_flush, wait_while,
 };
 
 /// The flushes that start together share a commit of the file system's own journal.
@@ -25,7 +28,7 @@ const WRITEBACK_INTERVAL: Duration = Duration::from_millis(100);
 const WRITEBACKS_PER_SECOND_MIN: f64 = 8.0;
 /// The pace does not wait longer for a flush, which may be stuck on a full disk.
 const WRITEBACK_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The next round of segment syncs does not wait longer for a flush of this one.
+/// The next round of segment syncs does not wait longer for a sync of this one.
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(200);
 /// Beside live traffic, a log starts writing once the page cache has this much of it.
 const EARLY_WRITE_BYTES: u64 = 512 << 10;
@@ -65,11 +68,15 @@ impl Waiting {
     }
 }
 
+/// The partitions that wait for one round of the journal's syncs, and what it makes durable of each.
+type JournalRound = BTreeMap<PartitionId, (PartitionRef, SyncPoint)>;
+
 /// The partitions that wait for a sync.
 pub(super) struct Flushes {
     pub(super) periodic: RefCell<Vec<PartitionRef>>,
-    /// For the next sync of the journal.
-    journal: Waiting,
+    /// For the running and the next sync of the journal, by their numbers.
+    journal: RefCell<BTreeMap<u64, JournalRound>>,
+    journal_requested: Notify,
     /// For the next round of segment syncs.
     segments: Waiting,
     /// For a write ahead of their flush.
@@ -83,7 +90,8 @@ impl Flushes {
     pub(super) fn new(shard_count: usize) -> Self {
         Self {
             periodic: RefCell::default(),
-            journal: Waiting::new(WorkList::Journal),
+            journal: RefCell::default(),
+            journal_requested: Notify::new(),
             segments: Waiting::new(WorkList::SegmentSync),
             early_writes: Waiting::new(WorkList::EarlyWrite),
             writeback: RefCell::new(WritebackQueue::new(
@@ -115,37 +123,44 @@ impl ReplicaManager {
             FlushSchedule::Later => {}
         }
         let is_journaled = partition.borrow().log().flush_progress().needs_journal_sync();
-        let is_flushed_later = is_journaled || schedule != FlushSchedule::Now;
-        if is_flushed_later
+        let is_synced_later = is_journaled || schedule != FlushSchedule::Now;
+        if is_synced_later
             && partition.borrow().log().segments().unwritten_bytes() >= EARLY_WRITE_BYTES
             && self.logs.scheduler.has_live_traffic(self.node.world.clock.tick())
         {
             self.flushes.early_writes.add(partition);
         }
-        if is_flushed_later {
-            self.queue_for_flush(partition);
-        }
+        self.queue_for_flush(partition);
         if is_journaled {
             self.queue_for_writeback(partition);
         }
     }
 
+    /// Makes the records durable for which someone has begun to wait since they were written.
+    pub fn sync_if_due(&self, partition: &PartitionRef) {
+        if partition.borrow().is_sync_due() {
+            self.make_durable(partition);
+        }
+    }
+
+    /// Starts the syncs that make all of a partition's written records durable.
     fn make_durable(&self, partition: &PartitionRef) {
-        if partition.borrow().log().needs_flush() {
+        if partition.borrow().log().needs_record_sync() {
             match self.linger(partition) {
                 Some(_) => self.flushes.segments.add(partition),
-                None => flush(&self.logs, partition),
+                None => sync_records(&self.logs, partition),
             }
+        } else if partition.borrow().log().needs_flush() {
+            flush(&self.logs, partition);
         }
         self.queue_for_journal_sync(partition);
     }
 
-    /// Returns how long the partition should wait for others, if it is worth being flushed together with them.
+    /// Returns how long the partition should wait for others, if it is worth being synced together with them.
     fn linger(&self, partition: &PartitionRef) -> Option<Duration> {
         let partition = partition.borrow();
         let bytes_per_sync = partition.log().flush_progress().bytes_per_sync();
-        // A follower flushes its logs together anyway, before it fetches again.
-        let is_bulk = partition.is_leader() && partition.is_busy(&self.logs.scheduler);
+        let is_bulk = partition.is_busy(&self.logs.scheduler);
         is_bulk.then(|| self.logs.scheduler.linger(bytes_per_sync))?
     }
 
@@ -186,9 +201,19 @@ impl ReplicaManager {
     }
 
     fn queue_for_journal_sync(&self, partition: &PartitionRef) {
-        if partition.borrow().log().flush_progress().needs_journal_sync() {
-            self.flushes.journal.add(partition);
+        let borrowed = partition.borrow();
+        let progress = borrowed.log().flush_progress();
+        if !progress.needs_journal_sync() {
+            return;
         }
+        let load = borrowed.journal_sync_load(&self.logs.scheduler, self.node.world.clock.tick());
+        let entry = (Rc::clone(partition), progress.journal_sync_point());
+        self.logs.request_journal_sync(|round| {
+            let mut rounds = self.flushes.journal.borrow_mut();
+            let previous = rounds.entry(round).or_default().insert(borrowed.id(), entry);
+            if previous.is_none() { load } else { SyncLoad::default() }
+        });
+        self.flushes.journal_requested.notify_one();
     }
 
     fn queue_for_writeback(&self, partition: &PartitionRef) {
@@ -198,16 +223,27 @@ impl ReplicaManager {
         }
     }
 
-    /// Syncs the journal whenever partitions wait for that. Appends during one sync share the next. Never returns.
+    /// Applies each sync of the journal to the partitions that have waited for it. Never returns.
     pub async fn run_journal_syncs(self: Rc<Self>) {
+        let rounds = &self.flushes.journal;
         loop {
-            self.flushes.journal.any().await;
-            self.logs.scheduler.admit_journal_sync().await;
-            sync_journal(&self.logs, &self.flushes.journal.take()).await;
+            let Some(round) = rounds.borrow().keys().next().copied() else {
+                self.flushes.journal_requested.notified().await;
+                continue;
+            };
+            let result = self.logs.wait_for_journal_sync(round).await;
+            let waiting =
+                rounds.borrow_mut().remove(&round).expect("only this task removes rounds");
+            for (partition, point) in waiting.into_values() {
+                match &result {
+                    Ok(()) => partition.borrow_mut().complete_journal_sync(point),
+                    Err(reason) => partition.borrow_mut().fail(reason),
+                }
+            }
         }
     }
 
-    /// Flushes busy logs in rounds, so that they share a commit of the file system's own journal. Never returns.
+    /// Syncs busy logs in rounds, so that they share a commit of the file system's own journal. Never returns.
     pub async fn run_segment_syncs(self: Rc<Self>) {
         let clock = &self.node.world.clock;
         let waiting = &self.flushes.segments;
@@ -223,15 +259,15 @@ impl ReplicaManager {
             }
             let mut due = waiting.take();
             // The previous round may have covered a log that joined during it.
-            due.retain(|partition| partition.borrow().log().needs_flush());
+            due.retain(|partition| partition.borrow().log().needs_record_sync());
             previous_count = due.len();
-            due.iter().for_each(|partition| flush(&self.logs, partition));
-            let flushed = async {
+            due.iter().for_each(|partition| sync_records(&self.logs, partition));
+            let synced = async {
                 for partition in &due {
-                    wait_for_current_flush(partition).await;
+                    wait_while(partition, Jobs::is_syncing).await;
                 }
             };
-            clock.timeout(ROUND_WAIT_MAX, flushed).await;
+            clock.timeout(ROUND_WAIT_MAX, synced).await;
         }
     }
 
@@ -249,8 +285,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Flushes periodically, which bounds what topics with `replicated` durability can lose in a
-    /// power failure.
+    /// Flushes periodically. That bounds what recovery must scan, and what topics with `replicated` durability can
+    /// lose in a power failure.
     pub async fn run_periodic_flush(self: Rc<Self>) {
         loop {
             let interval = self.node.state().settings.broker.flush_interval_ms;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use broker_base::ids::PartitionId;
 use broker_base::metadata::State;
-use config::Durability;
 use engine::TopicPartition;
+use engine::replication::commit::Stored;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -25,7 +25,7 @@ use super::ReplicaManager;
 use crate::log_manager::{REPAIR_HINT, strays};
 use crate::partition::{
     BULK_FLUSH_MIN_LOGS, Partition, PartitionRef, PartitionUnavailable, Settings, flush_all,
-    resume_flush, wait_for_current_flush, wait_for_jobs,
+    resume_flush, sync_records, wait_for_current_flush, wait_for_jobs,
 };
 
 /// A log that could not be opened.
@@ -137,11 +137,12 @@ impl ReplicaManager {
             // What the original has deleted stays on a clone's disks.
             tier.start = 0;
         }
-        let synced_to = match (settings.durability, settings.partition_state.replicas.len()) {
-            (Durability::Fsync, 1) => SyncedTo::HighWatermark,
-            (_, 1) if log_dir.is_same_boot() => SyncedTo::HighWatermark,
-            _ => SyncedTo::RecoveryPoint,
-        };
+        let synced_to =
+            match (settings.commit_rule.is_fsync(), settings.partition_state.replicas.len()) {
+                (true, 1) => SyncedTo::HighWatermark,
+                (_, 1) if log_dir.is_same_boot() => SyncedTo::HighWatermark,
+                _ => SyncedTo::RecoveryPoint,
+            };
         let work = move || {
             log_dir.load_synced(&partition_name, id.topic, config, tier, wall_ms, synced_to)
         };
@@ -187,7 +188,7 @@ impl ReplicaManager {
             Ok(()) => {}
             Err(error) if error.is_full() => {
                 for (job, entry) in jobs.into_iter().zip(entry) {
-                    self.sync_records(entry, job).await;
+                    entry.flush = Some(job);
                 }
             }
             Err(error) => {
@@ -196,21 +197,6 @@ impl ReplicaManager {
                     entry.log = Err((error.to_string(), false));
                 }
             }
-        }
-    }
-
-    /// Lets a log serve its records although its flush has to wait for space. The journal may have acknowledged them.
-    async fn sync_records(&self, loaded: &mut LoadedLog, job: FlushJob) {
-        let (result, job) =
-            blocking(&*self.node.world.tasks, Pool::Flush, move || (job.sync_records(), job)).await;
-        loaded.flush = Some(job);
-        match (result, &mut loaded.log) {
-            (Ok(end), Ok((log, _))) => log.flush_progress_mut().complete_record_sync(end),
-            (Err(error), log) if !error.is_full() => {
-                self.logs.report_disk_error(&error, false);
-                *log = Err((error.to_string(), false));
-            }
-            _ => {}
         }
     }
 
@@ -227,7 +213,7 @@ impl ReplicaManager {
                 let is_same_boot = self.logs.log_dir.is_same_boot();
                 let should_be_complete = is_same_boot
                     || self.logs.log_dir.was_clean()
-                    || settings.durability == Durability::Fsync;
+                    || settings.commit_rule.is_fsync();
                 if recovered.had_journal_damage
                     || (recovered.missing_offsets > 0 && should_be_complete)
                 {
@@ -245,10 +231,9 @@ impl ReplicaManager {
                 if settings.partition_state.replicas.len() == 1 {
                     // With a single replica, all surviving records are committed. For `fsync`
                     // topics, that excludes records that are not flushed yet.
-                    let committed_end = match settings.durability {
-                        Durability::Replicated => log.state().end(),
-                        Durability::Fsync => log.flush_progress().flushed_offset(),
-                    };
+                    let written = log.state().end();
+                    let synced = log.flush_progress().flushed_offset();
+                    let committed_end = settings.commit_rule.confirmed(Stored { written, synced });
                     log.advance_high_watermark(committed_end);
                 }
                 log.tail_mut().set_cap(self.tail_cap());
@@ -257,6 +242,8 @@ impl ReplicaManager {
                 let partition = Rc::new(RefCell::new(partition));
                 if let Some(job) = flush {
                     resume_flush(&self.logs, &partition, job);
+                    // The journal may have acknowledged the records, so they must not wait for free space.
+                    sync_records(&self.logs, &partition);
                 }
                 let other = self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
                 assert!(other.is_none(), "a directory has one log");

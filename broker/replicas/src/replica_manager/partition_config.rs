@@ -64,7 +64,7 @@ impl ReplicaManager {
             name: TopicPartition::new(Arc::clone(&topic.name), id.index),
             is_deleted: topic.is_deleted(),
             log: Arc::new(log),
-            durability: topic.durability(topic_config, partition),
+            commit_rule: topic.commit_rule(&state.image, topic_config, partition),
             flush_records: topic_config.flush_messages,
             flush_after: u64::try_from(topic_config.flush_ms)
                 .ok()
@@ -86,6 +86,7 @@ impl ReplicaManager {
                 && partition.replicas.iter().any(|id| self.node.is_in_other_rack(state, *id)),
             broker_id: self.node.id,
             partition_state: partition.clone(),
+            is_log_counted_on: partition.counts_on_log(&state.image, self.node.id),
             delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),
             tier: topic.manifest_pointers.get(&id.index).copied(),
             copy_lag_max_ms: match topic_config.dead_letter_enable || topic.is_deleted() {

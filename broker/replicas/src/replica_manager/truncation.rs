@@ -77,6 +77,8 @@ impl ReplicaManager {
         // Skip a partition that was closed meanwhile, because its ID may belong to a new replica.
         if partition.borrow().is_attached() {
             self.announce_change(partition);
+            // A truncation voids the sync of the journal that was running.
+            self.sync_if_due(partition);
             let id = partition.borrow().id();
             self.notify(|listener| listener.on_truncated(id));
         }

@@ -100,7 +100,7 @@ impl ReplicaManager {
     /// Whether even a small write may wait for the disk. Writeback locks a file while it allocates blocks, which can take
     /// seconds on a congested disk. A shard that waits so long delays heartbeats, and brokers lose their leader leases.
     fn may_stall(&self, partition: &PartitionRef, tick: Duration) -> bool {
-        partition.borrow().is_flushing_in_bulk()
+        partition.borrow().jobs().is_flushing()
             || tick < self.writes.stalled_until.get()
             || self.logs.metrics.flushes.is_congested(tick)
     }

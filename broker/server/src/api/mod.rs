@@ -188,6 +188,7 @@ api_table! {
         CommitTier => cluster::commit_tier,
         DescribeReplicaLogs => cluster::describe_replica_logs,
         PrepareHandover => cluster::prepare_handover,
+        ReportSyncs => data::report_syncs,
         SyncMirror => mirrors::sync_mirror,
         FetchSchemas => schemas::fetch_schemas,
         ReadShareGroupState => share::read_share_group_state,

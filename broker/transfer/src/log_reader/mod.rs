@@ -95,6 +95,7 @@ impl LogReader<'_> {
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
             log_start_offset: -1,
+            unsynced_from: None,
         };
         let mut results = Vec::new();
         self.read(&[PartitionRead { plan_index: 0, id, params }], &mut results, max_bytes, None)

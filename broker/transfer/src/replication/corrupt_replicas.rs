@@ -42,18 +42,17 @@ struct CorruptReplica {
 }
 
 impl CorruptReplica {
-    /// Describes a log that is not open. Returns `None` if the controller does not rely on this
-    /// replica, or if it is the only replica and is not merely shortened.
+    /// Describes a log that is not open. Returns `None` if the controller does not count on it, or if it is the only
+    /// replica and is not merely shortened.
     fn for_unopened(
         state: &State,
         broker_id: BrokerId,
         (id, damage): (PartitionId, LogDamage),
     ) -> Option<Self> {
         let partition_state = state.image.topic_by_id(id.topic)?.partition(id.index)?;
-        let is_relied_on = partition_state.relies_on(broker_id);
         let leader_epoch = partition_state.leader_epoch;
-        let should_report =
-            is_relied_on && (partition_state.replicas.len() > 1 || damage == LogDamage::Shortened);
+        let should_report = partition_state.counts_on_log(&state.image, broker_id)
+            && (partition_state.replicas.len() > 1 || damage == LogDamage::Shortened);
         should_report.then_some(Self { id, leader_epoch, damage })
     }
 }

@@ -8,8 +8,7 @@ use std::time::Duration;
 use broker_base::ids::PartitionId;
 use broker_base::peer::{PeerError, Purpose};
 use broker_replicas::partition::{
-    FetchOutcome, FetcherKey, FlushPolicy, PartitionRef, flush_all, sync_journal,
-    wait_until_flushed,
+    FetchOutcome, FetcherKey, FetcherKind, PartitionRef, SyncedFollowers,
 };
 use broker_replicas::replica_manager::{
     FetchedWrites, ReplicaManager, WRITES_PER_YIELD, truncate_logs, write_checkpoints,
@@ -23,6 +22,7 @@ use wire::{FetchRequest, FetchResponse, Tag, TaggedFields};
 use world::tasks::PeriodicYield;
 
 use super::session::{FetchSessionClient, partition_id};
+use super::sync_reports::SyncReporter;
 
 /// A leader that exceeds the requested wait time by this much is considered down or unreachable.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,6 +54,7 @@ pub(super) struct Fetcher {
     response_bytes_max: Cell<i32>,
     /// Signals a change of `partitions` or `dirty`.
     changed: tokio::sync::Notify,
+    synced: Rc<SyncedFollowers>,
     stopped: Cell<bool>,
 }
 
@@ -111,19 +112,27 @@ impl Fetcher {
             generation: Cell::new(0),
             response_bytes_max: Cell::new(i32::MAX),
             changed: tokio::sync::Notify::new(),
+            synced: Rc::default(),
             stopped: Cell::new(false),
         });
         replicas.node.supervisor.spawn_essential("replica-fetcher", Rc::clone(&fetcher).run());
+        replicas.node.supervisor.spawn_essential(
+            "sync-reports",
+            Rc::clone(&fetcher).report_syncs(SyncReporter::new(replicas, key.leader)),
+        );
         fetcher
     }
 
     pub(super) fn add(&self, id: PartitionId, partition: PartitionRef) {
+        partition.borrow_mut().announce_syncs_to(Some(Rc::clone(&self.synced)));
         self.partitions.borrow_mut().insert(id, partition);
         self.refetch(id);
     }
 
     pub(super) fn remove(&self, id: PartitionId) {
-        self.partitions.borrow_mut().remove(&id);
+        if let Some(partition) = self.partitions.borrow_mut().remove(&id) {
+            partition.borrow_mut().announce_syncs_to(None);
+        }
         self.refetch(id);
     }
 
@@ -143,6 +152,7 @@ impl Fetcher {
     pub(super) fn stop(&self) {
         self.stopped.set(true);
         self.partitions.borrow_mut().clear();
+        self.synced.changed.notify_one();
         self.bump_generation();
     }
 
@@ -174,6 +184,25 @@ impl Fetcher {
         }
     }
 
+    /// Tells the leader of each sync at once, while it holds the Fetch. The next Fetch repeats what a report has said.
+    async fn report_syncs(self: Rc<Self>, reporter: SyncReporter) {
+        while !self.stopped.get() {
+            self.synced.changed.notified().await;
+            let mut reports = Vec::new();
+            for id in self.synced.take() {
+                let Some(partition) = self.partitions.borrow().get(&id).cloned() else { continue };
+                reports.extend(partition.borrow().sync_report());
+                self.mark_dirty(id);
+                if self.paused.borrow().contains_key(&id) {
+                    self.bump_generation();
+                }
+            }
+            if !reports.is_empty() && !reporter.send(reports).await {
+                self.bump_generation();
+            }
+        }
+    }
+
     /// Fetches over one connection until it must be abandoned.
     async fn fetch_on_connection(
         &self,
@@ -192,12 +221,11 @@ impl Fetcher {
             {
                 return Disconnect::Reconnect;
             }
-            self.flush_before_fetch(replicas, session.is_new()).await;
             // This Fetch covers all partitions that were added or removed so far.
             let generation = self.generation.get();
             let Some(request) = self.build_request(replicas, &mut session) else {
-                // Every partition is backing off, throttled, awaiting truncation or out of disk
-                // space.
+                // Every partition is backing off, throttled, awaiting a sync or truncation, or out
+                // of disk space.
                 self.wait_for_work(replicas).await;
                 continue;
             };
@@ -222,7 +250,7 @@ impl Fetcher {
             self.response_bytes_max.set(next_response_limit(request.max_bytes, Some(received)));
             if response.error_code == 0 {
                 *backoff = BACKOFF_MIN;
-                if self.key.via_bucket {
+                if self.key.kind == FetcherKind::ViaBucket {
                     let has_other_shards = replicas.router.len() > 1;
                     let shared_bytes_max =
                         if has_other_shards { replicas.logs.shared_download_budget } else { 0 };
@@ -235,8 +263,7 @@ impl Fetcher {
                     .await;
                 }
                 self.process_response(replicas, &session, &response).await;
-                // No producer waits for this fetcher.
-                if self.key.flush_policy == FlushPolicy::BeforeJoiningIsr {
+                if self.key.kind == FetcherKind::CatchUp {
                     let bytes = catch_up.backlog_bytes(&response);
                     replicas.logs.scheduler.admit(Work::CatchUp, bytes).await;
                 }
@@ -324,8 +351,8 @@ impl Fetcher {
         let share = response_share(replicas.logs.follower_budget, leaders * replicas.router.len());
         let update = session.update(params);
         // Naming its rack is how a follower asks for object ranges instead of records.
-        let accepts_downloads =
-            self.key.via_bucket && self.remote_log.tiers.replication.accepts_downloads();
+        let accepts_downloads = self.key.kind == FetcherKind::ViaBucket
+            && self.remote_log.tiers.replication.accepts_downloads();
         let own_rack = state.image.broker(replicas.node.id).and_then(|it| it.rack.as_deref());
         let rack = if accepts_downloads { own_rack } else { None };
         Some(FetchRequest {
@@ -360,26 +387,6 @@ impl Fetcher {
         dirty.iter().chain(paused.keys()).copied().collect()
     }
 
-    /// Flushes the partitions whose records must be on disk before the next Fetch acknowledges
-    /// them.
-    async fn flush_before_fetch(&self, replicas: &ReplicaManager, is_full_fetch: bool) {
-        if self.key.flush_policy == FlushPolicy::NoFlush {
-            return;
-        }
-        let due: Vec<PartitionRef> = {
-            let partitions = self.partitions.borrow();
-            let candidates = self.candidates(is_full_fetch).into_iter();
-            let assigned = candidates.filter_map(|id| partitions.get(&id));
-            assigned.filter(|it| it.borrow().must_flush_before_fetch()).cloned().collect()
-        };
-        let bypassed = due.iter().filter(|it| it.borrow().log().needs_flush()).cloned().collect();
-        flush_all(&replicas.logs, bypassed).await;
-        sync_journal(&replicas.logs, &due).await;
-        for partition in due {
-            wait_until_flushed(&replicas.logs, &partition).await;
-        }
-    }
-
     /// Returns the fetch parameters of each candidate partition, with `None` for those that should
     /// not be fetched.
     fn fetch_params(
@@ -398,6 +405,9 @@ impl Fetcher {
         let next = |id: PartitionId| {
             // A partition that is no longer assigned is removed from the session.
             let Some(partition) = partitions.get(&id) else { return (id, None) };
+            if partition.borrow().must_sync_before_fetch() {
+                replicas.sync_if_due(partition);
+            }
             let mut partition = partition.borrow_mut();
             if is_low_on_space && !is_internal(&partition.name().topic) {
                 // Periodically fetch zero bytes, because a higher log start on the leader may free

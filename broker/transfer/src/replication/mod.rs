@@ -1,8 +1,8 @@
 //! The replica fetchers of one shard, ISR updates, and the replacement of corrupt replicas.
 //!
-//! Followers with the same [`FetcherKey`] share a fetcher and its fetch session. The leader counts
-//! all records below a fetch offset as replicated. If only flushed records may count as replicated
-//! ([`broker_replicas::partition::Counts`]), the follower therefore flushes before its next Fetch.
+//! Followers with the same [`FetcherKey`] share a fetcher and its fetch session. A Fetch tells the
+//! leader how far a follower has written its log, and how far it has synced it. The follower goes on
+//! fetching while it syncs, and reports each sync with a request of its own.
 //!
 //! [`engine::replication::follower`] decides what a response means for each log.
 
@@ -13,6 +13,7 @@ mod fetcher;
 mod isr;
 mod pieces;
 mod session;
+mod sync_reports;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use broker_base::ids::PartitionId;
 use engine::fetch_session::PartitionFetch;
 use wire::fetch::request::{FetchPartition, FetchTopic, ForgottenTopic};
-use wire::{FetchResponse, Uuid};
+use wire::{FetchResponse, Tag, TaggedFields, Uuid};
 
 /// An offset that no fetch uses, so that the partition counts as changed.
 const INVALID_OFFSET: i64 = -1;
@@ -76,6 +76,10 @@ impl FetchSessionClient {
                 last_fetched_epoch: params.last_fetched_epoch,
                 log_start_offset: params.log_start_offset,
                 partition_max_bytes: params.max_bytes,
+                unknown: match params.unsynced_from {
+                    Some(offset) => TaggedFields::with(Tag::UnsyncedFrom, |it| it.i64(offset)),
+                    None => TaggedFields::EMPTY,
+                },
                 ..Default::default()
             };
             match topics.last_mut() {
@@ -139,6 +143,7 @@ mod tests {
             current_leader_epoch: 1,
             last_fetched_epoch: 1,
             log_start_offset: 0,
+            unsynced_from: None,
         };
         partitions
             .iter()

@@ -73,9 +73,10 @@ settings! {
         index_interval_bytes: i32 = row("index.interval.bytes", Kind::Int, "4096")
             .valid(Validator::AtLeast(0))
             .aliases(&[alias("log.index.interval.bytes")]);
-        /// When a write is acknowledged. `fsync`: after the in-sync replicas have flushed
-        /// it to disk. `replicated`: after the in-sync replicas have it in memory. `auto`: `fsync`
-        /// for topics with one replica, otherwise `replicated`.
+        /// When a write with `acks=all` is acknowledged. `fsync`, which `auto` also means: once every in-sync
+        /// replica has written it and synced it to disk. The slowest disk is not awaited while three or more
+        /// replicas are all in sync. `replicated`: once every in-sync replica has written it, so that a power
+        /// loss of several machines can lose it.
         durability: Option<Durability> = row("klamm.durability", Kind::String, "auto")
             .valid(Validator::OneOf(&["auto", "fsync", "replicated"]))
             .aliases(&[alias("klamm.durability")]);
@@ -249,15 +250,6 @@ pub const IGNORED: &[Setting] = &[row("message.downconversion.enable", Kind::Boo
     .doc("Accepted for compatibility with tools that still send it.")];
 
 impl TopicConfig {
-    /// Resolves `klamm.durability` for a topic with `replicas` replicas.
-    pub fn durability(&self, replicas: usize) -> Durability {
-        match self.durability {
-            Some(durability) => durability,
-            None if replicas <= 1 => Durability::Fsync,
-            None => Durability::Replicated,
-        }
-    }
-
     /// Checks that the requested schema validation is possible.
     pub(crate) fn check_schemas(&self, broker: &BrokerConfig) -> Result<(), ConfigError> {
         for (part, level, subject) in [

@@ -160,13 +160,11 @@ fn every_row_is_valid() {
 }
 
 #[test]
-fn durability_follows_the_replication_factor_unless_it_is_set() {
+fn durability_is_unset_unless_it_is_chosen() {
     let settings = crate::Settings::resolve(Properties::new()).unwrap();
-    let auto = settings.topic(&Properties::new()).unwrap();
-    assert_eq!(auto.durability(1), Durability::Fsync);
-    assert_eq!(auto.durability(3), Durability::Replicated);
+    assert_eq!(settings.topic(&Properties::new()).unwrap().durability, None);
     let set = Properties::from([("klamm.durability".to_owned(), "replicated".to_owned())]);
-    assert_eq!(settings.topic(&set).unwrap().durability(1), Durability::Replicated);
+    assert_eq!(settings.topic(&set).unwrap().durability, Some(Durability::Replicated));
 }
 
 #[test]

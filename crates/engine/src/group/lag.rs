@@ -248,6 +248,7 @@ mod tests {
             removing: Vec::new(),
             last_known_elr: Vec::new(),
             truncations: Vec::new(),
+            disks: crate::metadata::ReplicaDisks::default(),
         };
         let image = Image::from_records(&[
             Record::Topic { id: topic_id, name: "t".into() },

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!             recovery point       end of the bypass            log end
-//! │ synced in segments │ needs a flush      │ needs a sync of the journal │
+//! │ synced in segments │ needs their sync   │ needs a sync of the journal │
 //! ```
 
 use crate::ids::Offset;
@@ -24,12 +24,12 @@ pub struct SyncPoint {
 pub struct DurableOffsets {
     durable: Offset,
     flushed: Offset,
-    /// The records below this offset need a flush of their segments.
+    /// The records below this offset need a sync of their segments.
     bypass_end: Offset,
     /// The last completed sync of the journal.
     synced: SyncPoint,
     truncations: u32,
-    /// The bytes appended since the last sync of either kind began.
+    /// The bytes appended since the last sync of either kind.
     unsynced_bytes: usize,
     /// The largest number of bytes in the last few syncs. Earlier ones count less.
     previous_bytes: usize,
@@ -46,8 +46,13 @@ impl DurableOffsets {
         self.durable
     }
 
+    /// Returns the offset below which the segments are synced.
+    pub fn segments_offset(&self) -> Offset {
+        self.flushed
+    }
+
     /// Whether a sync of the journal is not enough to make the log durable.
-    pub fn needs_flush(&self) -> bool {
+    pub fn has_bypassed_journal(&self) -> bool {
         self.flushed < self.bypass_end
     }
 
@@ -75,12 +80,16 @@ impl DurableOffsets {
         }
     }
 
-    /// Records that a sync of either kind begins.
-    pub fn begin_sync(&mut self, end: Offset) -> SyncPoint {
+    /// Counts a sync of either kind, for [`Self::bytes_per_sync`].
+    pub fn count_sync(&mut self) {
         if self.unsynced_bytes > 0 {
             let remembered = self.previous_bytes.min(REMEMBERED_BYTES_MAX) / 4 * 3;
             self.previous_bytes = remembered.max(std::mem::take(&mut self.unsynced_bytes));
         }
+    }
+
+    /// Returns what a sync of the journal makes durable, if it begins after this call.
+    pub fn sync_point(&self, end: Offset) -> SyncPoint {
         SyncPoint { start: self.bypass_end, end, truncations: self.truncations }
     }
 
@@ -94,11 +103,11 @@ impl DurableOffsets {
 
     /// Records that the segments are synced up to `flushed`.
     pub fn on_flushed(&mut self, flushed: Offset) {
-        self.flushed = flushed;
+        self.flushed = self.flushed.max(flushed);
         self.advance();
     }
 
-    /// Records a truncation to `end`. The next append needs a flush, which also syncs the removal of files.
+    /// Records a truncation to `end`. The next append needs a sync of its segment, which also covers the removal of files.
     pub fn on_truncated(&mut self, flushed: Offset, end: Offset) {
         assert!(flushed <= end, "the recovery point is in the log");
         *self = Self {
@@ -142,7 +151,7 @@ mod tests {
                         records.push(if step == 0 { Record::Bypassed } else { Record::Journaled { at: now } });
                         log.on_append(end + 1, 1, step == 1);
                     }
-                    2 => syncs.push((now, log.begin_sync(end))),
+                    2 => syncs.push((now, log.sync_point(end))),
                     3 => if let Some((began, point)) = syncs.pop() {
                         let is_covered = |it: &&mut Record| matches!(it, Record::Journaled { at } if *at < began);
                         records.iter_mut().filter(is_covered).for_each(|it| *it = Record::Durable);
@@ -161,10 +170,10 @@ mod tests {
             }
             let end = records.len() as Offset;
             if log.needs_journal_sync(end) {
-                let point = log.begin_sync(end);
+                let point = log.sync_point(end);
                 log.on_journal_synced(point);
             }
-            if log.needs_flush() {
+            if log.has_bypassed_journal() {
                 log.on_flushed(log.bypass_end.min(end));
             }
             prop_assert_eq!(log.offset(), end);
@@ -177,7 +186,7 @@ mod tests {
         let decisions = [60, 160, 1, 1, 1].map(|bytes| {
             let is_small = log.is_small(bytes, 100);
             log.on_append(1, bytes, is_small);
-            log.begin_sync(1);
+            log.count_sync();
             is_small
         });
         assert_eq!(decisions, [true, false, false, false, true]);

@@ -19,6 +19,9 @@ use super::record::Record;
 /// of Kafka's `metadata.version`, whose levels describe Kafka's own records.
 pub const METADATA_VERSION: &str = "klamm.metadata.version";
 
+/// The level of [`METADATA_VERSION`] from which [`Image::syncs_by_default`] holds.
+const SYNC_BY_DEFAULT: i16 = 13;
+
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Feature {
@@ -28,7 +31,7 @@ pub struct Feature {
 
 /// All features that this build supports. `docs/upgrade-policy.md` says what each level has added.
 pub const FEATURES: &[Feature] = &[
-    Feature { name: METADATA_VERSION, levels: 12..=12 },
+    Feature { name: METADATA_VERSION, levels: 12..=SYNC_BY_DEFAULT },
     Feature { name: "share.version", levels: 2..=2 },
     Feature { name: "transaction.version", levels: 2..=2 },
     Feature { name: "group.version", levels: 1..=1 },
@@ -76,6 +79,11 @@ pub fn outdated_features(
 }
 
 impl Image {
+    /// Whether `fsync` is every topic's default durability, and may skip the slowest disk (ADR 0059).
+    pub fn syncs_by_default(&self) -> bool {
+        self.feature(METADATA_VERSION).is_some_and(|level| level >= SYNC_BY_DEFAULT)
+    }
+
     /// Whether an older version has left the cluster at levels that this build does not support.
     pub fn needs_migration(&self) -> bool {
         !migration_records(self).is_empty()

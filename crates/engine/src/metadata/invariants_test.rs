@@ -260,6 +260,7 @@ pub(super) fn parse_partition(state: &str) -> Partition {
         removing: ids(),
         last_known_elr: ids(),
         truncations: Vec::new(),
+        disks: crate::metadata::ReplicaDisks::default(),
     }
 }
 
@@ -286,6 +287,7 @@ pub(super) fn registration(id: i32, process_id: u8) -> Registration {
         features: SupportedFeature::for_this_build(),
         previous_epoch: -1,
         is_older_copy: false,
+        defaults_to_replicated: false,
         predecessor: Predecessor::Gone,
         is_controller_only: false,
     }

@@ -130,7 +130,7 @@ pub fn weaker_settings(source: &Properties, here: &TopicConfig, replicas: usize)
             "local.retention.ms" => is_tiered && is_above(here.local_retention_ms),
             "klamm.deletion.protection" => value == "true" && !here.deletion_protection,
             "klamm.durability" => {
-                value == "fsync" && here.durability(replicas) != Durability::Fsync
+                value != "replicated" && here.durability == Some(Durability::Replicated)
             }
             "klamm.schema.key.validation" => {
                 value != "none" && here.schema_key_validation == "none"
@@ -176,7 +176,8 @@ mod tests {
             ("local.retention.ms=-2 remote.storage.enable=true", "", false),
             ("local.retention.bytes=5", "", false),
             ("klamm.deletion.protection=true", "", true),
-            ("klamm.durability=fsync", "", true),
+            ("klamm.durability=fsync", "klamm.durability=replicated", true),
+            ("klamm.durability=fsync", "", false),
             ("klamm.schema.value.validation=id", "", true),
             ("klamm.schema.key.validation=none", "", false),
             ("min.insync.replicas=3", "min.insync.replicas=2", true),

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::commit::{CommitRule, Stored};
 use super::replica_selector::ReplicaView;
 use crate::metadata::Partition;
 use crate::{BrokerId, LeaderEpoch, Now, Offset};
@@ -40,9 +41,10 @@ pub struct LeaderStart<'a> {
 pub struct FollowerFetch {
     pub follower: BrokerId,
     pub broker_epoch: i64,
-    /// The fetch offset, which acknowledges all earlier records. With `fsync` durability, they are
-    /// on the follower's disk.
+    /// The fetch offset, below which the follower has written all records.
     pub offset: Offset,
+    /// The offset below which it has also synced them.
+    pub synced: Offset,
     pub log_start: Offset,
     /// The leader's log end offset.
     pub leader_end: Offset,
@@ -80,6 +82,10 @@ pub struct LeaderState {
     /// Whether only ISR members can be elected. Otherwise a record that is committed now could be
     /// missing on a future leader.
     only_isr_may_lead: bool,
+    /// As [`Partition::may_skip_slowest_sync`].
+    may_skip_slowest_sync: bool,
+    /// Whether the controller waits for a proposal whose members have synced all committed records.
+    is_sync_awaited: bool,
     followers: BTreeMap<BrokerId, FollowerProgress>,
     /// The replicas that would join the ISR under a proposal that may still be accepted.
     proposed: Vec<BrokerId>,
@@ -109,6 +115,10 @@ struct Successor {
 struct FollowerProgress {
     broker_epoch: Option<i64>,
     offset: Option<Offset>,
+    /// The highest offset that it has reported as synced. A report can overtake the Fetch for the same records.
+    synced: Offset,
+    /// A time at which it had written up to this offset, and has not synced that far since.
+    unsynced_since: Option<(Duration, Offset)>,
     log_start: Offset,
     /// The time of the follower's last Fetch, and the leader's log end offset at that time.
     last_fetch: Option<(Duration, Offset)>,
@@ -134,6 +144,8 @@ impl LeaderState {
             partition_epoch: init.partition.partition_epoch,
             isr: Vec::new(),
             only_isr_may_lead: false,
+            may_skip_slowest_sync: false,
+            is_sync_awaited: false,
             followers: BTreeMap::new(),
             proposed: Vec::new(),
             proposal_in_flight: false,
@@ -171,6 +183,8 @@ impl LeaderState {
         self.isr.clone_from(&partition.isr);
         self.successor.take_if(|it| !partition.isr.contains(&it.id));
         self.only_isr_may_lead = partition.elr.is_empty() && partition.last_known_elr.is_empty();
+        self.may_skip_slowest_sync = partition.may_skip_slowest_sync();
+        self.is_sync_awaited = partition.disks.awaits_sync;
         self.assert_invariants();
     }
 
@@ -209,6 +223,7 @@ impl LeaderState {
             follower: id,
             broker_epoch,
             offset,
+            synced,
             log_start: start,
             leader_end: end,
             may_join,
@@ -233,10 +248,21 @@ impl LeaderState {
         follower.is_joining = may_join && (follower.is_joining || is_joining);
         follower.caught_up_at = caught_up_at.max(follower.caught_up_at);
         follower.broker_epoch = Some(broker_epoch);
+        let has_truncated = Some(offset) < follower.offset;
+        follower.synced = if has_truncated { synced } else { synced.max(follower.synced) };
         follower.offset = Some(offset.min(end));
         follower.log_start = start;
         follower.last_fetch = Some((now.tick, end));
         self.assert_invariants();
+    }
+
+    /// Records that a follower has synced its log up to `synced`. The caller must have checked that both logs are
+    /// identical below that offset. Returns `false` if that process has not fetched from this leader yet.
+    pub fn on_sync_report(&mut self, id: BrokerId, broker_epoch: i64, synced: Offset) -> bool {
+        let known = self.followers.get_mut(&id).filter(|it| it.broker_epoch == Some(broker_epoch));
+        let Some(follower) = known else { return false };
+        follower.synced = follower.synced.max(synced);
+        true
     }
 
     /// Like [`Self::on_fetch`], for an in-sync follower whose records arrive with a delay. Under steady
@@ -255,22 +281,19 @@ impl LeaderState {
         }
     }
 
-    /// Advances and returns the high watermark. `leader_offset` is the offset up to which the
-    /// leader itself acknowledges its records.
+    /// Advances and returns the high watermark. `log` is what the leader itself has stored.
     ///
-    /// The high watermark is the lowest offset in the maximal ISR, which includes the proposed
+    /// The high watermark is what `rule` commits in the maximal ISR, which includes the proposed
     /// replicas (KIP-497). It advances only while the ISR has at least `min_isr` members
     /// ([`Partition::effective_min_isr`]) and no other replica can be elected (KIP-966). It never
     /// decreases.
-    pub fn high_watermark(&mut self, leader_offset: Offset, min_isr: usize) -> Offset {
+    pub fn high_watermark(&mut self, log: Stored, rule: CommitRule, min_isr: usize) -> Offset {
         if self.isr.len() < min_isr || !self.only_isr_may_lead {
             return self.high_watermark;
         }
-        let follower_offsets = self.followers.iter().filter(|it| self.is_in_maximal_isr(it));
-        let follower_offsets = follower_offsets.map(|(_, follower)| follower.offset.unwrap_or(0));
-        let replicated = follower_offsets
-            .min()
-            .map_or(leader_offset, |follower_offsets| follower_offsets.min(leader_offset));
+        let followers = self.followers.iter().filter(|it| self.is_in_maximal_isr(it));
+        let followers = followers.map(|(_, follower)| follower.stored());
+        let replicated = rule.committed(log, followers, self.may_skip_slowest_sync);
         // Records of earlier leaders are committed only once the whole ISR has reached the start of
         // this epoch.
         if replicated >= self.epoch_start {
@@ -377,12 +400,13 @@ impl LeaderState {
     /// if no proposal is in flight, and either the ISR should change or an earlier proposal is
     /// unresolved.
     ///
-    /// A follower joins once it has all committed records, and leaves when it has not caught up for
-    /// `max_lag`. A follower that `may_join` excludes, such as a stopping one, is not proposed: the
+    /// A follower joins once it has synced all committed records. It leaves when it has not caught up for
+    /// `max_lag`, or `rule` has waited as long for its sync. A follower that `may_join` excludes, such as a stopping one, is not proposed: the
     /// controller would reject it, and the high watermark would wait for it until then.
     pub fn propose_isr(
         &mut self,
-        end: Offset,
+        log: Stored,
+        rule: CommitRule,
         now: Now,
         max_lag: Duration,
         may_join: &dyn Fn(BrokerId) -> bool,
@@ -402,9 +426,12 @@ impl LeaderState {
         let handover_offset = self.overdue_handover_offset(now);
         let belongs_in_isr = |id: BrokerId, follower: &mut FollowerProgress, is_in_sync: bool| {
             if is_in_sync {
-                !follower.is_lagging(end, now, max_lag) && follower.offset >= handover_offset
+                let is_sync_overdue = rule.is_fsync() && follower.is_sync_overdue(now, max_lag);
+                !follower.is_lagging(log.written, now, max_lag)
+                    && !is_sync_overdue
+                    && follower.offset >= handover_offset
             } else {
-                follower.offset.is_some_and(|offset| offset >= required_offset)
+                follower.stored().synced >= required_offset
                     && follower.has_fetched_within(max_lag, now)
                     && may_join(id)
             }
@@ -416,7 +443,7 @@ impl LeaderState {
             let is_in_sync = current_isr.contains(id);
             belongs_in_isr(*id, follower, is_in_sync) == is_in_sync
         });
-        if is_unchanged && !self.proposal_unresolved {
+        if is_unchanged && !self.proposal_unresolved && !self.is_sync_awaited {
             return None;
         }
         let mut isr = current_isr.clone();
@@ -428,6 +455,13 @@ impl LeaderState {
             current_isr.contains(&self.leader_id),
             "a proposal neither adds nor removes the leader"
         );
+        let stored_by =
+            |id: &BrokerId| self.followers.get(id).map_or(log, FollowerProgress::stored);
+        if self.is_sync_awaited
+            && isr.iter().any(|id| rule.confirmed(stored_by(id)) < required_offset)
+        {
+            return None;
+        }
         let with_epoch = |id: &BrokerId| match self.followers.get(id) {
             // The broker epoch of a follower that has not fetched from this leader is unknown, so
             // no proposal can include it.
@@ -475,6 +509,22 @@ impl LeaderState {
 }
 
 impl FollowerProgress {
+    fn stored(&self) -> Stored {
+        let written = self.offset.unwrap_or(0);
+        Stored { written, synced: self.synced.min(written) }
+    }
+
+    /// Whether records that the follower has written have been unsynced for longer than `max_lag`. The time starts at
+    /// the first check.
+    fn is_sync_overdue(&mut self, now: Duration, max_lag: Duration) -> bool {
+        let Stored { written, synced } = self.stored();
+        self.unsynced_since.take_if(|(_, offset)| synced >= written.min(*offset));
+        if synced < written {
+            self.unsynced_since.get_or_insert((now, written));
+        }
+        self.unsynced_since.is_some_and(|(since, _)| now.saturating_sub(since) > max_lag)
+    }
+
     fn has_fetched_within(&self, window: Duration, now: Duration) -> bool {
         self.last_fetch.is_some_and(|(fetched_at, _)| now.saturating_sub(fetched_at) <= window)
     }

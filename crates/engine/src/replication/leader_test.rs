@@ -1,9 +1,11 @@
 //! Tests of a leader's high watermark and ISR proposals.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{FollowerFetch, IsrProposal, LeaderStart, LeaderState};
 use crate::metadata::Partition;
+use crate::replication::commit::{CommitRule, Stored};
 use crate::{BrokerId, LeaderEpoch, Now, Offset};
 
 const MAX_LAG: Duration = Duration::from_secs(10);
@@ -24,11 +26,16 @@ fn partition_state(partition_epoch: i32, isr: &[i32], elr: &[i32]) -> Partition 
         removing: Vec::new(),
         last_known_elr: Vec::new(),
         truncations: Vec::new(),
+        disks: crate::metadata::ReplicaDisks::default(),
     }
 }
 
 fn time_at(ms: u64) -> Now {
     Now { wall_ms: 0, tick: Duration::from_millis(ms) }
+}
+
+fn synced_log(end: Offset) -> Stored {
+    Stored { written: end, synced: end }
 }
 
 /// Creates the state of broker 1 as a new leader whose log ends at `epoch_start`.
@@ -57,13 +64,46 @@ struct Leader {
     stopping: Vec<BrokerId>,
     /// The log start offset that the followers report.
     follower_log_start: Offset,
+    rule: CommitRule,
+    /// The offset beyond which each broker has synced nothing, if there is one.
+    synced: BTreeMap<BrokerId, Offset>,
 }
 
 impl Leader {
     fn new(isr: &[i32], elr: &[i32]) -> Self {
         let partition = partition_state(7, isr, elr);
         let state = start_leading(&partition, 100, 90, None);
-        Self { state, end: 100, ms: 0, stopping: Vec::new(), follower_log_start: 0 }
+        Self {
+            state,
+            end: 100,
+            ms: 0,
+            stopping: Vec::new(),
+            follower_log_start: 0,
+            rule: CommitRule::Written,
+            synced: BTreeMap::new(),
+        }
+    }
+
+    /// Creates a leader of an `fsync` partition whose ISR has written up to 120, and synced up to 100.
+    fn with_unsynced_records(isr: &[i32]) -> Self {
+        let synced = ids(&[1, 2, 3]).into_iter().map(|id| (id, 100)).collect();
+        let mut leader =
+            Self { rule: CommitRule::SyncedByAllButOne, synced, ..Self::new(isr, &[]) };
+        leader.append(120);
+        for follower in &isr[1..] {
+            leader.fetch(*follower, 120);
+        }
+        leader
+    }
+
+    fn stored(&self, id: BrokerId, written: Offset) -> Stored {
+        Stored { written, synced: self.synced.get(&id).map_or(written, |it| written.min(*it)) }
+    }
+
+    fn sync(&mut self, id: i32, offset: Offset) -> &mut Self {
+        self.synced.insert(BrokerId(id), offset);
+        self.state.on_sync_report(BrokerId(id), i64::from(id), offset);
+        self
     }
 
     fn fetch(&mut self, follower: i32, offset: Offset) -> &mut Self {
@@ -78,6 +118,7 @@ impl Leader {
             follower,
             broker_epoch,
             offset,
+            synced: self.stored(follower, offset).synced,
             log_start: start,
             leader_end: end,
             may_join,
@@ -103,12 +144,13 @@ impl Leader {
     }
 
     fn watermark(&mut self) -> Offset {
-        self.state.high_watermark(self.end, 2)
+        self.state.high_watermark(self.stored(BrokerId(1), self.end), self.rule, 2)
     }
 
     fn proposal(&mut self) -> Option<IsrProposal> {
         let may_join = |id| !self.stopping.contains(&id);
-        self.state.propose_isr(self.end, time_at(self.ms), MAX_LAG, &may_join)
+        let log = self.stored(BrokerId(1), self.end);
+        self.state.propose_isr(log, self.rule, time_at(self.ms), MAX_LAG, &may_join)
     }
 
     /// Returns the next proposal, formatted as `id:epoch …`.
@@ -173,7 +215,10 @@ fn leader_that_continues_in_the_next_epoch_knows_its_high_watermark() {
     assert_eq!(leader.watermark(), 120);
     let mut continued = next(&leader, 1);
     assert_eq!(
-        (continued.high_watermark(130, 2), continued.is_high_watermark_known()),
+        (
+            continued.high_watermark(synced_log(130), CommitRule::Written, 2),
+            continued.is_high_watermark_known()
+        ),
         (120, true)
     );
     assert!(!next(&leader, 2).is_high_watermark_known(), "another broker may have led in between");
@@ -184,24 +229,36 @@ fn nothing_is_committed_below_the_minimum_isr() {
     let mut sole_member = Leader::new(&[1], &[]);
     sole_member.append(120);
     assert_eq!(sole_member.watermark(), 90);
-    assert_eq!(sole_member.state.high_watermark(120, 1), 120);
+    assert_eq!(sole_member.state.high_watermark(synced_log(120), CommitRule::Written, 1), 120);
     // The leader has a minimum ISR of 1, but the controller has not cleared the ELR yet.
     let mut sole_member = Leader::new(&[1], &[2]);
-    assert_eq!(sole_member.state.high_watermark(120, 1), 90, "the ELR member may be elected");
+    assert_eq!(
+        sole_member.state.high_watermark(synced_log(120), CommitRule::Written, 1),
+        90,
+        "the ELR member may be elected"
+    );
     sole_member.apply_metadata(8, &[1], &[]);
-    assert_eq!(sole_member.state.high_watermark(120, 1), 120);
+    assert_eq!(sole_member.state.high_watermark(synced_log(120), CommitRule::Written, 1), 120);
 }
 
 #[test]
 fn min_isr_is_capped_at_the_replica_count_without_adding_replicas() {
     let mut partition = partition_state(7, &[1], &[]);
     assert_eq!(
-        start_leading(&partition, 0, 0, None).high_watermark(5, partition.effective_min_isr(2)),
+        start_leading(&partition, 0, 0, None).high_watermark(
+            synced_log(5),
+            CommitRule::Written,
+            partition.effective_min_isr(2)
+        ),
         0
     );
     partition.adding = ids(&[2, 3]);
     assert_eq!(
-        start_leading(&partition, 0, 0, None).high_watermark(5, partition.effective_min_isr(2)),
+        start_leading(&partition, 0, 0, None).high_watermark(
+            synced_log(5),
+            CommitRule::Written,
+            partition.effective_min_isr(2)
+        ),
         5
     );
 }
@@ -436,4 +493,70 @@ fn stuck_successor_leaves_the_isr_before_a_stopping_leader_gives_up() {
         let isr = leader.advance_time(1).proposal().unwrap().isr;
         assert_eq!(isr.iter().map(|(id, _)| id.0).collect::<Vec<_>>(), expected);
     }
+}
+
+#[test]
+fn fsync_skips_the_slowest_disk_whichever_it_is() {
+    for [first, second] in [[1, 2], [2, 3], [3, 1]] {
+        let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
+        assert_eq!(leader.sync(first, 120).watermark(), 100);
+        assert_eq!(leader.sync(second, 110).watermark(), 110);
+    }
+}
+
+#[test]
+fn fsync_waits_for_the_slowest_replica_to_write() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
+    leader.append(130).fetch(2, 130).sync(1, 130).sync(2, 130);
+    assert_eq!(leader.watermark(), 120);
+}
+
+#[test]
+fn fsync_waits_for_every_disk_of_an_incomplete_isr() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2]);
+    assert_eq!(leader.sync(1, 120).watermark(), 100);
+    assert_eq!(leader.sync(2, 120).watermark(), 120);
+}
+
+#[test]
+fn a_report_that_overtakes_its_fetch_counts_once_that_arrives() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2]);
+    leader.append(130).sync(1, 130).state.on_sync_report(BrokerId(2), 2, 130);
+    assert_eq!(leader.watermark(), 120);
+    assert_eq!(leader.fetch(2, 130).watermark(), 130);
+}
+
+#[test]
+fn a_report_of_an_earlier_process_is_ignored() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2]);
+    leader.sync(1, 120).state.on_sync_report(BrokerId(2), 1, 120);
+    assert_eq!(leader.watermark(), 100);
+}
+
+#[test]
+fn a_follower_that_fetches_but_never_syncs_leaves_the_isr() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
+    assert_eq!(leader.proposed_isr(), None);
+    leader.advance_time(10_001).sync(2, 120).fetch(2, 120).fetch(3, 120);
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2"));
+}
+
+#[test]
+fn a_follower_joins_only_once_it_has_synced_the_committed_records() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2]);
+    assert_eq!(leader.sync(1, 120).sync(2, 120).watermark(), 120);
+    assert_eq!(leader.fetch(3, 120).proposed_isr(), None);
+    assert_eq!(leader.sync(3, 120).proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
+}
+
+#[test]
+fn an_awaited_sync_is_confirmed_once_the_slowest_disk_has_the_committed_records() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
+    assert_eq!(leader.sync(1, 120).sync(2, 110).watermark(), 110);
+    let mut partition = partition_state(8, &[1, 2, 3], &[]);
+    partition.disks.awaits_sync = true;
+    leader.state.on_partition_change(&partition);
+    assert_eq!(leader.sync(2, 120).watermark(), 110, "the slowest disk is no longer skipped");
+    assert_eq!(leader.proposed_isr(), None);
+    assert_eq!(leader.sync(3, 110).proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
 }

@@ -96,7 +96,7 @@ pub enum Event {
     /// A segment with this base offset has a corrupt batch, and other replicas exist.
     CorruptionFound(Offset),
     /// Plans to truncate the corrupt records, unless the controller still counts on this replica's
-    /// log ([`Partition::relies_on`]).
+    /// log ([`Facts::is_log_counted_on`]).
     DiscardCorruption,
     /// Plans a truncation. `ToRemoteEnd` requires the state `ResettingToRemote`, and the other
     /// kinds require `Follower`.
@@ -118,6 +118,8 @@ pub enum Event {
 pub struct Facts<'a> {
     /// The partition's leader, ISR and replicas.
     pub assignment: &'a Partition,
+    /// As [`Partition::counts_on_log`].
+    pub is_log_counted_on: bool,
     /// The log end offset.
     pub end: Offset,
     /// The log's high watermark.
@@ -252,9 +254,8 @@ impl Replica {
                 self.corrupt_from = Some(self.corrupt_from.map_or(from, |known| known.min(from)));
             }
             (Event::DiscardCorruption, State::Follower(follower)) => {
-                let is_relied_on = facts.assignment.relies_on(self.me);
                 if let Some(to) = self.corrupt_from
-                    && !is_relied_on
+                    && !facts.is_log_counted_on
                 {
                     let (leader_epoch, kind) = (follower.leader_epoch(), TruncationKind::Suffix);
                     let plan = Truncation { leader_epoch, to, kind, is_committed: false };
@@ -268,7 +269,7 @@ impl Replica {
                 let is_needed = plan.kind != TruncationKind::ToRemoteEnd
                     && !plan.is_rewind()
                     && self.corrupt_from.is_some()
-                    && facts.assignment.relies_on(self.me);
+                    && facts.is_log_counted_on;
                 if is_needed || facts.has_failed {
                     return self.resume(facts);
                 }

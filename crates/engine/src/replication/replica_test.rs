@@ -27,6 +27,7 @@ impl Harness {
             removing: Vec::new(),
             last_known_elr: Vec::new(),
             truncations: Vec::new(),
+            disks: crate::metadata::ReplicaDisks::default(),
         };
         let replica = Replica::new(ME);
         let mut harness =
@@ -38,6 +39,7 @@ impl Harness {
     fn step(&mut self, event: Event) -> Phase {
         let facts = Facts {
             assignment: &self.assignment,
+            is_log_counted_on: self.assignment.relies_on(ME),
             end: 10,
             high_watermark: 5,
             is_writing: self.is_writing,

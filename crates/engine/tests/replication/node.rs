@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use engine::log::{Epochs, LogState};
 use engine::metadata::{Image, LogReport, LogSummary, Partition};
+use engine::replication::commit::{CommitRule, Stored};
 use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
 use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderStart, LeaderState};
 use engine::{BrokerId, LeaderEpoch, Now, Offset};
@@ -201,7 +202,11 @@ impl Node {
         else {
             return Vec::new();
         };
-        let high_watermark = leader_state.high_watermark(end, partition.effective_min_isr(MIN_ISR));
+        let high_watermark = leader_state.high_watermark(
+            Stored { written: end, synced: end },
+            CommitRule::Written,
+            partition.effective_min_isr(MIN_ISR),
+        );
         assert!(
             high_watermark >= self.disk.high_watermark.min(end),
             "the high watermark never decreases"
@@ -254,6 +259,7 @@ impl Node {
                         follower: fetch.from,
                         broker_epoch: fetch.broker_epoch,
                         offset: fetch.offset,
+                        synced: fetch.offset,
                         log_start: 0,
                         leader_end: end,
                         may_join: process.image.is_active(fetch.from),
@@ -305,6 +311,12 @@ impl Node {
         let process = self.process.as_mut()?;
         let Role::Leader(leader_state) = &mut process.role else { return None };
         let may_join = |id| process.image.is_active(id);
-        leader_state.propose_isr(end, now, MAX_LAG, &may_join)
+        leader_state.propose_isr(
+            Stored { written: end, synced: end },
+            CommitRule::Written,
+            now,
+            MAX_LAG,
+            &may_join,
+        )
     }
 }

@@ -136,22 +136,6 @@ impl FlushJob {
         Ok(self.finish())
     }
 
-    /// Syncs only the segments and their directories, which needs no free space. Recovery can rebuild the rest. Pass the
-    /// result to [`crate::partition_log::FlushProgress::complete_record_sync`]; the job still has to run.
-    ///
-    /// # Errors
-    /// As for [`Self::run`].
-    pub fn sync_records(&self) -> Result<Offset, FlushError> {
-        for (path, file) in &self.logs {
-            sync(&*self.disk, path, file.as_ref()).map_err(|error| flush_error(path, error))?;
-        }
-        for dir in self.dir.ancestors().take(2) {
-            make_sync_error_fatal(self.disk.sync_dir(dir))
-                .map_err(|error| flush_error(dir, error))?;
-        }
-        Ok(self.receipt.end)
-    }
-
     fn write_runs(&mut self) -> Result<(), FlushError> {
         self.written_runs.clear();
         for (path, _) in &self.logs {
@@ -257,7 +241,7 @@ struct Replacement {
     path: PathBuf,
 }
 
-fn sync(disk: &dyn Disk, path: &Path, file: Option<&Arc<dyn File>>) -> io::Result<()> {
+pub(super) fn sync(disk: &dyn Disk, path: &Path, file: Option<&Arc<dyn File>>) -> io::Result<()> {
     match file {
         Some(file) => make_sync_error_fatal(file.sync_data()),
         None => {
@@ -270,7 +254,7 @@ fn sync(disk: &dyn Disk, path: &Path, file: Option<&Arc<dyn File>>) -> io::Resul
 /// Converts a disk-full error from a sync into a fatal error. A write can be retried, but a sync
 /// cannot: the kernel reports the error once and marks the pages clean, so the next sync succeeds
 /// without writing them.
-fn make_sync_error_fatal(result: io::Result<()>) -> io::Result<()> {
+pub(super) fn make_sync_error_fatal(result: io::Result<()>) -> io::Result<()> {
     result.map_err(|error| if is_full(&error) { io::Error::other(error) } else { error })
 }
 
@@ -281,7 +265,7 @@ fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-fn flush_error(path: &Path, source: io::Error) -> FlushError {
+pub(super) fn flush_error(path: &Path, source: io::Error) -> FlushError {
     FlushError { path: path.to_owned(), source }
 }
 

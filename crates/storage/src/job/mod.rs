@@ -5,6 +5,7 @@
 //! | --- | --- | --- |
 //! | Read batches, search by timestamp, list aborted transactions | `read` | Read |
 //! | Measure the end of a log | `size` | Read |
+//! | Sync only the records | `sync` | Flush |
 //! | Write indexes, sync, close | `flush` | Flush |
 //! | Start writing before a flush | `writeback` | Flush |
 //! | Delete segments or a partition | `remove` | Clean |
@@ -19,6 +20,7 @@ mod read;
 mod remove;
 mod rewrite;
 mod size;
+mod sync;
 pub(crate) mod write;
 mod writeback;
 
@@ -31,5 +33,6 @@ pub(crate) use read::{ReadFrom, SearchSegment, SegmentPart};
 pub use remove::{RemoveJob, RemovedSegments};
 pub(crate) use rewrite::{FileExtensions, SegmentRewriter, SourceSegment};
 pub use size::SizeSearch;
+pub use sync::SyncJob;
 pub use write::WriteJob;
 pub use writeback::WritebackJob;

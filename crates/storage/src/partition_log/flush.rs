@@ -7,7 +7,7 @@ use engine::Offset;
 use super::PartitionLog;
 use super::parts::epoch_cache::EpochCheckpoint;
 use crate::error::FlushError;
-use crate::job::{CloseJob, FlushJob, FlushReceipt};
+use crate::job::{CloseJob, FlushJob, FlushReceipt, SyncJob};
 use crate::log_dir::Checkpoint;
 use crate::segment::Segment;
 
@@ -30,6 +30,24 @@ impl PartitionLog {
             self.producers.take_snapshot(self.state.end(), self.queue.undo_records());
         }
         Some(self.begin_flush(false))
+    }
+
+    /// Whether some records are not durable, and a sync of the journal would not make them so.
+    pub fn needs_record_sync(&self) -> bool {
+        self.flush_progress.has_bypassed_journal()
+            && self.flush_progress.flushed_offset() < self.state.end()
+    }
+
+    /// Returns a job that makes those records durable, to run on `Pool::Flush`. Returns `None` if there are none, a
+    /// truncation is running, or the log is offline. Neither a truncation nor another such job may start before it ends.
+    pub fn sync_job(&mut self) -> Option<SyncJob> {
+        if !self.needs_record_sync()
+            || self.flush_progress.is_truncating()
+            || self.failure.is_some()
+        {
+            return None;
+        }
+        Some(self.segments.sync_job(self.flush_progress.begin_record_sync()))
     }
 
     fn begin_flush(&mut self, is_closing: bool) -> FlushJob {

@@ -135,7 +135,7 @@ impl LogFixture {
     }
 
     pub fn sync_journal(&mut self) {
-        let point = self.log.flush_progress_mut().begin_journal_sync();
+        let point = self.log.flush_progress().journal_sync_point();
         self.dir.journal().sync().unwrap();
         self.log.flush_progress_mut().complete_journal_sync(point);
     }

@@ -240,6 +240,8 @@ pub enum ApiKey {
     ListDeletedTopics = 10025,
     /// `AlterDeletedTopic`, version 0.
     AlterDeletedTopic = 10026,
+    /// `ReportSyncs`, version 0.
+    ReportSyncs = 10027,
 }
 
 /// The name and versions of one API.
@@ -373,6 +375,7 @@ impl ApiKey {
         Self::AlterOwners,
         Self::ListDeletedTopics,
         Self::AlterDeletedTopic,
+        Self::ReportSyncs,
     ];
 
     #[expect(clippy::too_many_lines, reason = "a table with a row for each API")]
@@ -1199,6 +1202,13 @@ impl ApiKey {
             },
             Self::AlterDeletedTopic => ApiInfo {
                 name: "AlterDeletedTopic",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::ReportSyncs => ApiInfo {
+                name: "ReportSyncs",
                 first: 0,
                 last: 0,
                 latest_unstable: false,

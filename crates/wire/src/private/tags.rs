@@ -43,6 +43,8 @@ tags! {
 
     /// Empty. The broker's new directory ID is that of an older copy of its disk (ADR 0053).
     OlderCopy = 10_000 in BrokerRegistrationRequest;
+    /// Empty. The broker's settings make `replicated` the default durability (ADR 0059).
+    DefaultsToReplicated = 10_001 in BrokerRegistrationRequest;
     /// Empty. The broker's disk is nearly full, so it asks for no new partitions.
     NearlyFull = 10_010 in BrokerHeartbeatRequest;
     /// The controller's `broker.session.timeout.ms`, in 32 bits.
@@ -62,6 +64,8 @@ tags! {
     StartupWait = 10_000 in DescribeBrokersRequest;
     /// The follower has no contact with a controller. The content is its metadata offset, in 64 bits.
     NoController = 10_000 in FetchRequest;
+    /// The offset from which a follower has not synced its records, in 64 bits. Without it, all are synced (ADR 0059).
+    UnsyncedFrom = 10_000 in fetch::request::FetchPartition;
 
     /// Ranges of objects in the bucket, which a follower gets instead of records (ADR 0038).
     ObjectRanges = 10_000 in fetch::response::PartitionData;

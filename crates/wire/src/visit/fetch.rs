@@ -59,6 +59,8 @@ pub struct FetchPartition<'a> {
     pub replica_directory_id: Uuid,
     /// The high watermark known to the follower; `i64::MAX` if not specified (KIP-1166).
     pub high_watermark: i64,
+    /// The offset from which a follower has not synced its records ([`Tag::UnsyncedFrom`]).
+    pub unsynced_from: Option<i64>,
 }
 
 /// A partition to remove from the fetch session.
@@ -175,11 +177,17 @@ fn read_partition<'a>(
         max_bytes: c.i32()?,
         replica_directory_id: Uuid::ZERO,
         high_watermark: i64::MAX,
+        unsynced_from: None,
     };
     c.tags(|tag, field| {
         match tag {
             0 if version >= 17 => partition.replica_directory_id = field.uuid()?,
             1 if version >= 18 => partition.high_watermark = field.i64()?,
+            _ if tag == Tag::UnsyncedFrom.number() => {
+                // A malformed value confirms no sync.
+                partition.unsynced_from = Some(field.i64().unwrap_or(0));
+                return Ok(TagOutcome::Skipped);
+            }
             _ => return Ok(TagOutcome::Skipped),
         }
         Ok(TagOutcome::Parsed)

@@ -525,6 +525,16 @@ pub(crate) const CODECS: &[Codecs] = &[
         reference_codec: Some(reference_codec::<kafka_protocol::messages::ProduceResponse>()),
         java: Some("org.apache.kafka.common.message.ProduceResponseData"),
     },
+    Codecs {
+        wire_codec: wire_codec::<wire::ReportSyncsRequest>(),
+        reference_codec: None,
+        java: None,
+    },
+    Codecs {
+        wire_codec: wire_codec::<wire::ReportSyncsResponse>(),
+        reference_codec: None,
+        java: None,
+    },
     Codecs { wire_codec: wire_codec::<wire::TendTierRequest>(), reference_codec: None, java: None },
     Codecs {
         wire_codec: wire_codec::<wire::TendTierResponse>(),

@@ -105,6 +105,7 @@ impl Fetcher<'_> {
                         current_leader_epoch: entry.source_leader?.epoch,
                         last_fetched_epoch: -1,
                         log_start_offset: -1,
+                        unsynced_from: None,
                     })
                 }
                 NextStep::Fetch(_) | NextStep::FindLastBatch | NextStep::FindSourceStart => {

@@ -2,25 +2,24 @@
 
 use std::rc::Rc;
 
-use engine::Offset;
 use tokio::sync::Notify;
 
 /// The running jobs, and what waits for them.
 ///
-/// At most one flush or truncation runs, and at most one write task. The end of every job other than a write wakes the
+/// At most one flush or truncation runs, one sync of records, and one write task. The end of every job other than a write wakes the
 /// tasks that wait.
 #[derive(Default)]
 pub struct Jobs {
     /// A flush or a truncation is running.
     is_flushing: bool,
+    /// A sync of records is running.
+    is_syncing: bool,
     /// The number of running jobs that delete or replace segments.
     file_jobs: u32,
     /// A task is writing the queued batches on the write thread pool.
     has_write_task: bool,
     /// A timer will start a flush, for `flush.ms`.
     has_flush_timer: bool,
-    /// A follower waits until all records below this offset are on disk.
-    awaited_flush_offset: Offset,
     done: Rc<Notify>,
 }
 
@@ -30,9 +29,21 @@ impl Jobs {
         self.is_flushing
     }
 
-    /// Whether no flush, truncation, compaction step or removal is running.
-    pub(in crate::partition) fn is_idle(&self) -> bool {
-        !self.is_flushing && self.file_jobs == 0
+    pub(crate) fn is_syncing(&self) -> bool {
+        self.is_syncing
+    }
+
+    pub(in crate::partition) fn set_syncing(&mut self, is_running: bool) {
+        assert_ne!(self.is_syncing, is_running, "one sync of records runs at a time");
+        self.is_syncing = is_running;
+        if !is_running {
+            self.done.notify_waiters();
+        }
+    }
+
+    /// Whether a sync, flush, truncation, compaction step or removal is running.
+    pub(in crate::partition) fn is_busy(&self) -> bool {
+        self.is_syncing || self.is_flushing || self.file_jobs > 0
     }
 
     /// Returns what is notified whenever a job ends.
@@ -80,14 +91,5 @@ impl Jobs {
     /// Records that the delay of [`crate::partition::FlushSchedule::After`] has passed.
     pub(crate) fn on_flush_timer(&mut self) {
         self.has_flush_timer = false;
-    }
-
-    /// Makes flushes repeat until they cover the records below `end`.
-    pub(in crate::partition) fn await_flush(&mut self, end: Offset) {
-        self.awaited_flush_offset = self.awaited_flush_offset.max(end);
-    }
-
-    pub(in crate::partition) fn is_flush_awaited(&self, flushed_offset: Offset) -> bool {
-        flushed_offset < self.awaited_flush_offset
     }
 }

@@ -7,9 +7,7 @@ pub(crate) enum WorkList {
     Write,
     /// The next periodic flush includes the partition.
     Flush,
-    /// It waits for the next sync of the journal.
-    Journal,
-    /// It waits for other busy logs, to be flushed together with them.
+    /// It waits for other busy logs, to be synced together with them.
     SegmentSync,
     /// Its newest bytes will be written ahead of its flush.
     EarlyWrite,
@@ -47,9 +45,9 @@ mod tests {
     #[test]
     fn partition_enters_each_list_once_until_it_is_removed() {
         let mut lists = WorkLists::default();
-        assert!(lists.insert(WorkList::Flush) && lists.insert(WorkList::Journal));
+        assert!(lists.insert(WorkList::Flush) && lists.insert(WorkList::Write));
         assert!(!lists.insert(WorkList::Flush));
         lists.remove(WorkList::Flush);
-        assert!(lists.insert(WorkList::Flush) && !lists.insert(WorkList::Journal));
+        assert!(lists.insert(WorkList::Flush) && !lists.insert(WorkList::Write));
     }
 }

@@ -82,6 +82,7 @@ impl_brokers_only_rule!(
     CommitTierRequest,
     DescribeReplicaLogsRequest,
     PrepareHandoverRequest,
+    ReportSyncsRequest,
     FetchSchemasRequest,
     SyncMirrorRequest
 );

@@ -108,6 +108,7 @@ pub(super) fn read_request(
                     current_leader_epoch: partition.current_leader_epoch,
                     last_fetched_epoch: partition.last_fetched_epoch,
                     log_start_offset: partition.log_start_offset,
+                    unsynced_from: partition.unsynced_from,
                 };
                 ((names.key(partition.topic), partition.index), fetch_partition)
             })

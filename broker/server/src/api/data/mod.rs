@@ -11,4 +11,5 @@ pub(super) mod list_timestamps;
 pub(super) mod offset_for_leader_epoch;
 pub(super) mod produce;
 pub(super) mod producer_watch;
+pub(super) mod report_syncs;
 pub(super) mod tend_tier;

@@ -27,6 +27,7 @@ fn cluster(partitions: i32) -> Arc<dyn ClusterView> {
             removing: Vec::new(),
             last_known_elr: Vec::new(),
             truncations: Vec::new(),
+            disks: crate::metadata::ReplicaDisks::default(),
         };
         image.apply(&Record::Partition { topic_id: TOPIC, index, partition });
     }

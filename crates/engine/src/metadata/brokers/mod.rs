@@ -24,8 +24,8 @@ use super::decision::Decision;
 use super::features::{SupportedFeature, bootstrap_records, supports_level};
 use super::image::{Broker, Drain, Image, UnknownBroker, broker_loads};
 use super::partitions::{ReplicationControl, is_live};
-use super::record::Record;
-use super::topic_settings::TopicSettings;
+use super::record::{Record, Resource};
+use super::topic_settings::{DURABILITY, TopicSettings};
 
 /// The number of producer IDs allocated to a broker at once.
 const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
@@ -49,6 +49,8 @@ pub struct Registration {
     pub previous_epoch: i64,
     /// Whether an older copy of the broker's disk, such as a snapshot, has taken the disk's place.
     pub is_older_copy: bool,
+    /// Whether the broker's own settings make `replicated` the default durability. The controller's may differ.
+    pub defaults_to_replicated: bool,
     /// What the controller knows about the process that registered before.
     pub predecessor: Predecessor,
     /// Whether the node is a dedicated controller.
@@ -237,6 +239,9 @@ impl<'a> ClusterControl<'a> {
             cordoned: existing.is_some_and(|existing| existing.cordoned),
             is_controller_only,
         };
+        let own_settings = self.image.config(&Resource::Broker(id));
+        let defaults_to_replicated = registration.defaults_to_replicated
+            || own_settings.get(DURABILITY).is_some_and(|it| it == "replicated");
         // An unregistered broker whose disk shows that its logs are complete needs no recovery.
         let is_verified_by_disk = existing.is_none() && has_same_disk;
         let record = Record::RegisterBroker { id, broker };
@@ -247,8 +252,9 @@ impl<'a> ClusterControl<'a> {
                 if logs_complete {
                     change.remove_from_isr(id)
                 } else if !is_verified_by_disk {
-                    let is_fsync =
-                        partition.isr == [id] && self.topic_settings.is_fsync(topic, partition);
+                    let is_fsync = partition.replicas.contains(&id)
+                        && self.topic_settings.is_fsync(topic, partition)
+                        && (!defaults_to_replicated || self.topic_settings.sets_durability(topic));
                     let change = change.restart_unverified(id, has_same_disk, is_fsync);
                     if registration.is_older_copy {
                         change.recover_from_best_log(id)
@@ -434,7 +440,7 @@ mod tests {
     fn last_isr_member_needs_a_recovery_unless_its_log_is_known_to_be_complete() {
         check_reregistration("-/1,2,3/1", 1, LogCondition::Complete, "-/1,2,3/1");
         check_reregistration("-/1,2,3/1", 1, LogCondition::Unverified, "-/1,2,3/");
-        check_reregistration("-/1,2,3/1", 1, LogCondition::NewDisk, "-/2,3,1/");
+        check_reregistration("-/1,2,3/1", 1, LogCondition::NewDisk, "-/1,2,3/");
         check_reregistration("-/1/1", 1, LogCondition::Unverified, "-/1/1");
         check_reregistration("-/1/1", 1, LogCondition::NewDisk, "-/1/");
     }
@@ -457,7 +463,7 @@ mod tests {
 
     #[test]
     fn unregistered_broker_is_recognized_by_its_previous_epoch() {
-        for (previous_epoch, expected) in [(1, "-/1,2,3/1"), (-1, "-/2,3,1/")] {
+        for (previous_epoch, expected) in [(1, "-/1,2,3/1"), (-1, "-/1,2,3/")] {
             let mut cluster = Cluster::with_brokers(3);
             let id = BrokerId(1);
             cluster.run(|c| c.brokers().fence_broker(id, 1, true)).unwrap();

@@ -159,6 +159,7 @@ fn partitions() {
         removing: vec![BrokerId(5)],
         last_known_elr: Vec::new(),
         truncations: Vec::new(),
+        disks: ReplicaDisks::default(),
     };
     let record =
         |it: &Partition| Record::Partition { topic_id: ID, index: 3, partition: it.clone() };
@@ -170,6 +171,11 @@ fn partitions() {
     partition.last_known_elr.push(BrokerId(6));
     partition.truncations.push(LogTruncation { leader_epoch: LeaderEpoch(8), end_offset: 90 });
     check(&record(&partition), &format!("6 1 7*16 3:4 4:4 1:4 2:4 {lists} 1:4 6:4 1 8:4 90:8"));
+
+    partition.disks.distrusted.push(BrokerId(7));
+    partition.disks.awaits_sync = true;
+    let fields = format!("3:4 4:4 1:4 2:4 {lists} 1:4 6:4 1 8:4 90:8 1:4 7:4 1");
+    check(&record(&partition), &format!("6 2 7*16 {fields}"));
 }
 
 #[test]

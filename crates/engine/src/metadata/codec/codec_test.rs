@@ -27,13 +27,14 @@ fn resource() -> impl Strategy<Value = Resource> {
 
 fn partition() -> impl Strategy<Value = Partition> {
     let leader = prop::option::of((0..=i32::MAX).prop_map(BrokerId));
-    let lists = prop::array::uniform6(broker_ids());
+    let lists = prop::array::uniform7(broker_ids());
     let truncation = any::<(i32, i64)>().prop_map(|(epoch, end_offset)| {
         crate::metadata::LogTruncation { leader_epoch: LeaderEpoch(epoch), end_offset }
     });
     (leader, any::<i32>(), any::<i32>(), lists, prop::collection::vec(truncation, 0..3)).prop_map(
         |(leader, leader_epoch, partition_epoch, lists, truncations)| {
-            let [replicas, isr, elr, adding, removing, last_known_elr] = lists;
+            let [replicas, isr, elr, adding, removing, last_known_elr, distrusted] = lists;
+            let awaits_sync = partition_epoch % 3 == 0;
             let leader_epoch = LeaderEpoch(leader_epoch);
             Partition {
                 leader,
@@ -46,6 +47,7 @@ fn partition() -> impl Strategy<Value = Partition> {
                 removing,
                 last_known_elr,
                 truncations,
+                disks: crate::metadata::ReplicaDisks { distrusted, awaits_sync },
             }
         },
     )

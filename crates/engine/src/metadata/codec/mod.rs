@@ -5,12 +5,14 @@
 //! ```
 //!
 //! This file lists each kind's fields, and `values` those of the types in them. Records of every
-//! version are read, and the latest is written, so the previous release must be able to read it.
+//! version are read. A version that the previous release cannot read is written only for values that need a
+//! newer feature level.
 
 mod values;
 
 use std::sync::Arc;
 
+use super::image::ReplicaDisks;
 use super::record::Record;
 use crate::codec::{Codec, DecodeError, Reader, Result};
 use crate::security::SecurityRecord;
@@ -97,8 +99,8 @@ records! {
 /// Returns a kind's latest version. `values` marks the fields that each version adds.
 fn latest_version(kind: u8) -> u8 {
     match kind {
-        REGISTER_BROKER => 2,
-        PARTITION | MIRROR | MIRROR_LINK | OWNER => 1,
+        REGISTER_BROKER | PARTITION => 2,
+        MIRROR | MIRROR_LINK | OWNER => 1,
         _ => 0,
     }
 }
@@ -112,7 +114,11 @@ impl Record {
             Self::Owner { ownership: Some(ownership), .. } => ownership.memory.as_ref(),
             _ => None,
         };
-        let version = if kind == OWNER && memory.is_none() { 0 } else { latest_version(kind) };
+        let version = match self {
+            Self::Owner { .. } if memory.is_none() => 0,
+            Self::Partition { partition, .. } if partition.disks == ReplicaDisks::default() => 1,
+            _ => latest_version(kind),
+        };
         out.extend([kind, version]);
         self.write_fields(out);
         if let Some(memory) = memory {

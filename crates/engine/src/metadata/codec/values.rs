@@ -15,7 +15,7 @@ use crate::metadata::features::SupportedFeature;
 use crate::metadata::image::{
     Adoption, Broker, CommonEnd, Degradation, Deletion, Drain, FormerMirror, FormerName, Lease,
     LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink, MirrorPart, NameHistory,
-    Partition, ProducerIdJump, Promotion, TombstoneRetention,
+    Partition, ProducerIdJump, Promotion, ReplicaDisks, TombstoneRetention,
 };
 use crate::metadata::incarnation::ClusterIncarnation;
 use crate::metadata::record::Resource;
@@ -53,7 +53,9 @@ fields!(Partition {
     removing,
     last_known_elr since 1,
     truncations with short_list since 1,
+    disks with unless_default since 2,
 });
+fields!(ReplicaDisks { distrusted, awaits_sync });
 fields!(LogTruncation { leader_epoch, end_offset });
 fields!(FormerName { name, until_ms });
 fields!(Deletion { deleted_at_ms, retention_ms, purge_at_ms, ownership, acls });
@@ -214,6 +216,22 @@ mod short_list {
 
     pub(super) fn read<T: Codec>(r: &mut Reader<'_>) -> Result<Vec<T>> {
         (0..u8::read(r)?).map(|_| T::read(r)).collect()
+    }
+}
+
+/// A last field that is left out if it has its default. [`Record::encode`](super::Record::encode) then writes the
+/// version before it.
+mod unless_default {
+    use crate::codec::{Codec, Reader, Result};
+
+    pub(super) fn write<T: Codec + Default + PartialEq>(value: &T, out: &mut Vec<u8>) {
+        if *value != T::default() {
+            value.write(out);
+        }
+    }
+
+    pub(super) fn read<T: Codec>(r: &mut Reader<'_>) -> Result<T> {
+        T::read(r)
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod brokers;
 mod configs;
+mod disks;
 mod health;
 mod maintenance;
 mod memory;
@@ -17,6 +18,7 @@ mod remote_storage;
 mod topics;
 
 pub use brokers::{Broker, BrokerLoad, UnknownBroker, broker_loads};
+pub use disks::ReplicaDisks;
 pub use health::Degradation;
 pub use maintenance::{Drain, Lease};
 pub use mirror_history::{

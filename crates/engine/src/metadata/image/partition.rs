@@ -2,6 +2,7 @@
 
 use wire::position::{Loss, Position, Validity};
 
+use super::ReplicaDisks;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicId};
 
 /// The maximum number of truncations stored per partition. Older ones are merged.
@@ -31,7 +32,7 @@ pub struct Partition {
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas, which have all committed records and are needed to commit new ones.
     /// Without a leader, the last member stays even though it is fenced. The ISR is empty only if
-    /// no log is known to be complete, for example because the disks were lost or are unreadable.
+    /// no single log is known to be complete, for example after a power loss of all replicas.
     pub isr: Vec<BrokerId>,
     /// The eligible leader replicas (KIP-966). They left the ISR when it fell below the minimum, so
     /// they also have all committed records and may lead.
@@ -48,6 +49,7 @@ pub struct Partition {
     /// The points at which the log may have lost committed records, ascending in both epoch and
     /// offset.
     pub truncations: Vec<LogTruncation>,
+    pub disks: ReplicaDisks,
 }
 
 impl Partition {
@@ -119,13 +121,13 @@ impl Partition {
     /// Whether a reassignment is in progress and its old replicas can be removed. All added
     /// replicas must be in sync. Enough of the remaining replicas must also be in sync and active
     /// to commit, unless no ISR or ELR member is being removed. Otherwise a committed record could
-    /// end up on fewer disks than was guaranteed.
+    /// end up on fewer disks than was guaranteed. See also [`ReplicaDisks::awaits_sync`].
     pub fn can_complete_reassignment(
         &self,
         min_insync_replicas: usize,
         is_active: impl Fn(BrokerId) -> bool,
     ) -> bool {
-        if !self.is_reassigning() {
+        if !self.is_reassigning() || self.disks.awaits_sync {
             return false;
         }
         let is_retained = |id: &&BrokerId| !self.removing.contains(id);

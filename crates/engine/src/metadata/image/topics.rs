@@ -11,6 +11,7 @@ use crate::ids::TopicId;
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::metric_name;
 use crate::metadata::record::Resource;
+use crate::replication::commit::CommitRule;
 use crate::tier::ManifestPointer;
 
 /// How many purged topics are remembered for brokers that were down at the time.
@@ -46,19 +47,23 @@ impl Topic {
         })
     }
 
-    /// Returns the durability that a partition's acknowledgements require. `config` is the topic's
-    /// effective configuration.
-    pub fn durability(&self, config: &TopicConfig, partition: &Partition) -> Durability {
+    /// Returns the rule by which a partition commits records. `config` is the topic's effective configuration.
+    pub fn commit_rule(
+        &self,
+        image: &Image,
+        config: &TopicConfig,
+        partition: &Partition,
+    ) -> CommitRule {
         match config.durability {
-            Some(durability) => durability,
-            // These are Kafka's settings for flushing before an acknowledgement.
-            None if config.flush_messages == 1 || config.flush_ms == 0 => Durability::Fsync,
-            // A partition counts as unreplicated if it has one replica before or after its
-            // reassignment. The other replicas may have no data yet, or be about to lose it.
+            Some(Durability::Replicated) => CommitRule::Written,
+            _ if image.syncs_by_default() => CommitRule::SyncedByAllButOne,
+            Some(Durability::Fsync) => CommitRule::SyncedByAll,
+            // Brokers of 0.4.0 may still be running, and all must agree on its defaults.
+            None if config.flush_messages == 1 || config.flush_ms == 0 => CommitRule::SyncedByAll,
             None if is_internal(&self.name) || partition.min_replica_count() == 1 => {
-                Durability::Fsync
+                CommitRule::SyncedByAll
             }
-            None => Durability::Replicated,
+            None => CommitRule::Written,
         }
     }
 }

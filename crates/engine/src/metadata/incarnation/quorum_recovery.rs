@@ -71,7 +71,11 @@ impl IncarnationControl<'_> {
             let min_isr = self.topic_settings.min_isr(topic);
             records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
                 let next = without_lost_brokers(&image, partition, lost_brokers, min_isr);
-                let next = mark_for_unclean_recovery(next, lost_brokers);
+                let mut next = mark_for_unclean_recovery(next, lost_brokers);
+                if next.replicas.len() > 1 {
+                    // The lost records may have said that a disk was replaced.
+                    next.distrust(&image, |_| true);
+                }
                 let partition = skip_partition_epochs(partition, next);
                 Record::Partition { topic_id: topic.id, index, partition }
             }));

@@ -77,6 +77,7 @@ impl IncarnationControl<'_> {
                 }
                 candidates.sort_by_key(|id| (is_last(*id), current.leader == Some(*id)));
                 next.last_known_elr = candidates;
+                next.distrust(self.image, |_| true);
                 let partition = skip_partition_epochs(current, next);
                 records.push(Record::Partition { topic_id: topic.id, index, partition });
             }

@@ -153,7 +153,8 @@ impl ReplicationControl<'_> {
                 .map_err(|reason| AlterPartitionError::IneligibleReplica { id, reason })?;
         }
         // The leader waits for a new partition epoch, and a deferred handover alone would write none.
-        if ids == partition.isr && partition.removing.contains(&leader) {
+        let changes_nothing = ids == partition.isr && !partition.disks.awaits_sync;
+        if changes_nothing && partition.removing.contains(&leader) {
             return Ok(with_next_partition_epoch(partition));
         }
         let change = PartitionChangeBuilder::new(self.image, partition, min_isr).set_isr(ids);

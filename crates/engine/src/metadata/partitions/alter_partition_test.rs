@@ -5,7 +5,6 @@
 
 use super::{AlterPartition, AlterPartitionError as E};
 use crate::ids::{BrokerId, LeaderEpoch};
-use crate::metadata::Registration;
 use crate::metadata::invariants_test::{Cluster, registration};
 
 /// Creates three brokers, with broker 1 as the leader and broker 3 out of sync.
@@ -103,8 +102,7 @@ fn only_the_leader_with_its_current_broker_epoch_may_propose() {
 fn delayed_proposal_does_not_add_a_restarted_replica() {
     let mut cluster = cluster();
     let delayed = proposal(&cluster, &[(1, 1), (2, 2), (3, 3)]);
-    let new_disk = Registration { directory: wire::Uuid([9; 16]), ..registration(3, 2) };
-    cluster.run(|c| c.brokers().register_broker(new_disk)).unwrap();
+    cluster.run(|c| c.brokers().register_broker(registration(3, 2))).unwrap();
     let id = BrokerId(3);
     let fenced = E::IneligibleReplica { id, reason: "fenced" };
     assert_eq!(run(&mut cluster, delayed.clone()), Err(fenced));
@@ -185,7 +183,7 @@ fn damaged_replica_leaves_isr_and_elr_if_others_remain() {
 #[test]
 fn unreadable_replica_loses_leadership_even_as_the_last_isr_member() {
     for (before, after) in [
-        ("1/1,2,3/1", "-/2,3,1/"),
+        ("1/1,2,3/1", "-/1,2,3/"),
         ("1/1,2,3/1/2", "2/1,2,3/2"),
         ("1/1,2,3/1,2", "2/1,2,3/2"),
         ("2/1,2,3/2,3", "2/1,2,3/2,3"),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::change::accepts_leadership;
 use crate::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::metadata::capacity::Disks;
-use crate::metadata::image::{Broker, Drain, Image, Partition};
+use crate::metadata::image::{Broker, Drain, Image, Partition, ReplicaDisks};
 use crate::metadata::placement::{Candidate, without_full};
 use crate::metadata::record::Record;
 
@@ -101,6 +101,7 @@ pub(in crate::metadata) fn new_partitions(
             removing: Vec::new(),
             last_known_elr: Vec::new(),
             truncations: Vec::new(),
+            disks: ReplicaDisks::default(),
         };
         Record::Partition { topic_id, index, partition }
     };

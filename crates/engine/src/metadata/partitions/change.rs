@@ -29,8 +29,6 @@ pub(in crate::metadata) struct PartitionChangeBuilder<'a> {
     next: Partition,
     /// The replica whose log may lack committed records.
     incomplete_replica: Option<BrokerId>,
-    /// Whether that replica has no usable records at all.
-    is_log_empty: bool,
     bump_leader_epoch: bool,
     /// The replica that an unclean recovery chose as leader.
     recovered_leader: Option<BrokerId>,
@@ -53,7 +51,6 @@ impl<'a> PartitionChangeBuilder<'a> {
             min_isr,
             next,
             incomplete_replica: None,
-            is_log_empty: false,
             bump_leader_epoch: false,
             recovered_leader: None,
             truncated_at: None,
@@ -79,16 +76,22 @@ impl<'a> PartitionChangeBuilder<'a> {
         replica: BrokerId,
         is_log_empty: bool,
     ) -> Self {
+        self.next.distrust(self.image, |id| id == replica);
+        self.remove_from_isr_and_elr(replica, is_log_empty)
+    }
+
+    fn remove_from_isr_and_elr(mut self, replica: BrokerId, is_log_empty: bool) -> Self {
         self = self.remove_from_isr(replica);
         self.next.elr.retain(|id| *id != replica);
-        (self.incomplete_replica, self.is_log_empty) = (Some(replica), is_log_empty);
+        self.incomplete_replica = Some(replica);
         let has_other_complete =
             self.current.isr.iter().chain(&self.current.elr).any(|id| *id != replica);
         let may_stay = !is_log_empty || self.current.replicas.len() == 1;
         if !has_other_complete && may_stay && self.current.isr.contains(&replica) {
             self.next.isr = vec![replica];
         }
-        if is_log_empty && !has_other_complete && self.current.isr.contains(&replica) {
+        let was_last_member = !has_other_complete && self.current.isr.contains(&replica);
+        if is_log_empty && was_last_member && !self.can_recover_without_loss() {
             // The only complete log may still be found or repaired, so an administrator decides.
             self.next.last_known_elr.clear();
         } else if is_log_empty || has_other_complete || self.current.last_known_elr.len() > 1 {
@@ -99,18 +102,22 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     /// Like [`Self::mark_log_incomplete`], for a broker that restarted and cannot show that its log
     /// is complete. The replica remains a candidate for an unclean recovery. The last ISR member
-    /// stays in the ISR only if it has the same disk and the partition uses `fsync` durability,
-    /// because it then lost nothing.
+    /// stays in the ISR only if its disk alone is known to have all committed records.
     pub(in crate::metadata) fn restart_unverified(
         mut self,
         id: BrokerId,
         has_same_disk: bool,
         is_fsync: bool,
     ) -> Self {
-        self = self.mark_log_incomplete(id, !has_same_disk);
+        let has_synced_records = has_same_disk && is_fsync;
+        if !has_synced_records {
+            self.next.distrust(self.image, |other| other == id);
+        }
+        self = self.remove_from_isr_and_elr(id, !has_same_disk);
+        let is_complete = has_synced_records && self.current.is_disk_complete(self.image, id);
         let is_candidate =
             self.current.relies_on(id) && (has_same_disk || self.current.replicas.len() == 1);
-        if !is_candidate || (self.next.isr == [id] && has_same_disk && is_fsync) {
+        if !is_candidate || (self.next.isr == [id] && is_complete) {
             return self;
         }
         self.next.isr.retain(|other| *other != id);
@@ -124,7 +131,9 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// Leaves the partition to an automatic unclean recovery if `id` had the last complete log. An
     /// administrator has replaced its disk with a snapshot, so nobody will look for that log.
     pub(in crate::metadata) fn recover_from_best_log(mut self, id: BrokerId) -> Self {
-        if self.current.relies_on(id) && self.next.isr.is_empty() && self.next.elr.is_empty() {
+        let has_complete_log = !self.next.isr.is_empty() || !self.next.elr.is_empty();
+        if self.current.relies_on(id) && !has_complete_log && !self.can_recover_without_loss() {
+            self.next.distrust(self.image, |_| true);
             // The election waits for the last candidate.
             let rank = |other: &BrokerId| {
                 (*other != id, self.current.last_known_elr.iter().position(|it| it == other))
@@ -133,6 +142,11 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.next.last_known_elr.sort_by_key(rank);
         }
         self
+    }
+
+    /// Whether the disks that are still trusted have all committed records between them.
+    fn can_recover_without_loss(&self) -> bool {
+        self.next.has_committed_records_on(self.image, |_| true)
     }
 
     /// Elects `leader`, which has the best available log. `truncated_at` is its end offset, if it
@@ -195,9 +209,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// Sets the ISR that the leader proposed.
+    /// Sets the ISR that the leader proposed. A proposal also confirms an awaited sync.
     pub(in crate::metadata) fn set_isr(mut self, isr: Vec<BrokerId>) -> Self {
         self.next.isr = isr;
+        self.next.confirm_sync(self.image);
         self
     }
 
@@ -210,6 +225,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         removing: Vec<BrokerId>,
     ) -> Self {
         (self.next.replicas, self.next.adding, self.next.removing) = (replicas, adding, removing);
+        self.next.on_reassigned(self.image, self.current);
         self
     }
 
@@ -223,8 +239,8 @@ impl<'a> PartitionChangeBuilder<'a> {
     pub(in crate::metadata) fn build(mut self) -> Option<Partition> {
         self.maybe_complete_reassignment();
         let was_unclean = self.elect();
-        self.demote_empty_replica();
         self.update_elr(was_unclean);
+        self.update_distrusted();
         if self.next == *self.current {
             return None;
         }
@@ -299,22 +315,6 @@ impl<'a> PartitionChangeBuilder<'a> {
         false
     }
 
-    /// If there is no leader, moves an empty replica to the end of the replica list. An unclean
-    /// election picks the first live replica, and all others then truncate the records that it
-    /// lacks.
-    fn demote_empty_replica(&mut self) {
-        let empty = if self.is_log_empty && self.next.leader.is_none() {
-            self.incomplete_replica
-        } else {
-            None
-        };
-        // A replica that is being added is ranked last anyway, and must keep its position in the
-        // requested order.
-        if let Some(empty) = empty.filter(|id| !self.next.adding.contains(id)) {
-            self.next.replicas.sort_by_key(|id| *id == empty);
-        }
-    }
-
     /// Chooses the first live candidate in replica order. Brokers that are not draining, stopping or
     /// degraded are preferred.
     fn choose_leader(&self, candidates: &[BrokerId]) -> Option<BrokerId> {
@@ -326,6 +326,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         first_where(accepts_leadership)
             .or_else(|| first_where(Image::is_active))
             .or(live.first().copied())
+    }
+
+    /// Trusts the disks of a leader's ISR again, and forgets those of removed replicas.
+    fn update_distrusted(&mut self) {
+        let Partition { leader, replicas, isr, disks, .. } = &mut self.next;
+        let is_in_sync = |id: &BrokerId| leader.is_some() && isr.contains(id);
+        disks.distrusted.retain(|id| replicas.contains(id) && !is_in_sync(id));
     }
 
     /// Updates the ELR. While the ISR is too small to commit, former ISR members keep all committed

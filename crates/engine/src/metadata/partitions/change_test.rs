@@ -106,21 +106,12 @@ fn replica_with_incomplete_log_is_removed_from_isr_and_elr() {
     check("1/1,2,3/1/2", (&[2], &[]), mark_incomplete(2, false), "1/1,2,3/1 +0");
     check("-/1,2,3/1/2,3", (&[1, 2, 3], &[]), mark_incomplete(1, false), "-/1,2,3/2/3 +0");
     check("-/1,2,3/1/2,3", (&[1, 2], &[]), mark_incomplete(1, false), "3/1,2,3/3/2 +1");
-    check("-/1,2,3/1", (&[1], &[]), mark_incomplete(1, false), "same");
-    check("-/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/2,3,1/ +0");
-    check("-/1/1", (&[1], &[]), mark_incomplete(1, true), "same");
-}
-
-#[test]
-fn empty_replica_moves_to_the_end_of_the_assignment() {
-    check("1/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/2,3,1/ +1");
-    // The controller does not know yet that the other replicas also lost their logs.
-    check("-/1,2,3/2", (&[1, 2], &[]), mark_incomplete(1, true), "-/2,3,1/2 +0");
-    check("-/2,3,1/2", (&[1, 2], &[]), mark_incomplete(2, true), "-/3,1,2/ +0");
-    check("2/1,2,3/2", (&[1], &[]), mark_incomplete(1, true), "same");
-    // A reassignment keeps its requested order.
-    check("-/4,2,1/1//4/1", (&[1], &[]), mark_incomplete(1, true), "-/4,2,1///4/1 +0");
-    check("-/4,2,1///4/1", (&[1, 4], &[]), mark_incomplete(4, true), "same");
+    // The last member stays, but its disk is distrusted.
+    check("-/1,2,3/1", (&[1], &[]), mark_incomplete(1, false), "-/1,2,3/1 +0");
+    check("-/1/1", (&[1], &[]), mark_incomplete(1, true), "-/1/1 +0");
+    // It leaves if it is empty, and other replicas exist.
+    check("-/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/1,2,3/ +0");
+    check("1/1,2,3/1", (&[1], &[]), mark_incomplete(1, true), "-/1,2,3/ +1");
 }
 
 #[test]

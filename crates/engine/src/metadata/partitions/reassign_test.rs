@@ -35,11 +35,27 @@ fn reassignment_moves_replicas_and_changes_their_number() {
     check("1/1,2,3/1,2,3", &[4, 5, 6], "1/4,5,6,1,2,3/1,2,3//4,5,6/1,2,3", "4/4,5,6/4,5,6");
     check("1/1,2,3/1,2,3", &[2, 3, 4], "1/2,3,4,1/1,2,3//4/1", "2/2,3,4/2,3,4");
     check("1/1/1", &[1, 2, 3], "1/1,2,3/1//2,3", "1/1,2,3/1,2,3");
-    check("1/1,2,3/1,2,3", &[2, 3], "2/2,3,1/1,2,3///1", "2/2,3/2,3");
+    check("1/1,2,3/1,2,3", &[2, 3], "1/2,3,1/1,2,3///1", "2/2,3/2,3");
     check("1/1,2,3/1,2,3", &[3, 2, 1], "1/3,2,1/1,2,3", "1/3,2,1/1,2,3");
-    check("1/1,2,3/1/2", &[1], "1/1/1", "1/1/1");
     // Too few of the remaining replicas are in sync.
     check("1/1,2,3/1,2", &[1, 3], "1/1,3,2/1,2///2", "1/1,3/1,3");
+}
+
+/// The remaining replica may be the one whose sync was not awaited.
+#[test]
+fn reassignment_to_fewer_than_three_replicas_waits_for_the_leaders_confirmation() {
+    for before in ["1/1,2,3/1,2,3", "1/1,2,3/1/2"] {
+        let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
+        cluster.set_partition(before);
+        assert_eq!(run(&mut cluster, Some(&[1])), Ok(()));
+        cluster.apply_isr_removals();
+        let partition = cluster.image.partition("t", 0).unwrap();
+        assert!(partition.replicas.len() == 3 && !partition.may_skip_slowest_sync(), "{before}");
+        let isr: Vec<i32> = partition.isr.iter().map(|id| id.0).collect();
+        assert_eq!(cluster.propose_isr(1, &isr), Ok(()));
+        cluster.apply_isr_removals();
+        assert_eq!(cluster.partition_state(), "1/1/1", "{before}");
+    }
 }
 
 #[test]

@@ -3,8 +3,8 @@
 //!
 //! | State of a partition without a leader | Election | Can lose records |
 //! | --- | --- | --- |
-//! | It has `fsync` durability, and a member of the last known ELR is live | Automatic | No |
-//! | Every ISR and ELR member has restarted after an unclean shutdown | Automatic | Yes |
+//! | It has `fsync` durability, and the live replicas have all committed records between them | Automatic | No |
+//! | No set of replicas is known to have them, and every ISR and ELR member has restarted after an unclean shutdown | Automatic | Yes |
 //! | Any other | Requested by an administrator | Yes |
 
 use std::cmp::Reverse;
@@ -119,7 +119,7 @@ impl<'a> UncleanRecovery<'a> {
     /// Whether [`Self::recover`] can elect a leader once the replicas have reported their logs.
     pub fn is_recoverable(&self, topic: &Topic, partition: &Partition) -> bool {
         partition.leader.is_none()
-            && self.has_required_log(topic, partition, |id| is_live(self.image, id))
+            && self.has_required_logs(topic, partition, |id| is_live(self.image, id))
     }
 
     /// Runs the automatic elections. An election waits for each replica for which `is_expected` is
@@ -137,14 +137,14 @@ impl<'a> UncleanRecovery<'a> {
             };
             let current = self.current_reports(partition, reports);
             let has_log = |id| current.get(&id).is_some_and(Option::is_some);
-            // Even with one complete log, wait for reports from `min.insync.replicas` replicas. A
-            // second log guards against a damaged disk, and writes need that many replicas anyway.
-            let has_enough_reports = self.has_complete_replica(topic, partition, has_log)
+            // Even if fewer logs are enough, wait for reports from `min.insync.replicas` replicas.
+            // They guard against a damaged disk, and writes need that many replicas anyway.
+            let has_enough_reports = self.has_committed_records(topic, partition, has_log)
                 && current.values().flatten().count()
                     >= partition.effective_min_isr(self.topic_settings.min_isr(topic));
             let is_awaited =
                 |id: &BrokerId| !current.contains_key(id) && is_expected((topic_id, index), *id);
-            if self.has_required_log(topic, partition, has_log)
+            if self.has_required_logs(topic, partition, has_log)
                 && (has_enough_reports || !partition.replicas.iter().any(is_awaited))
                 && let Some((partition, outcome)) = self.elect_best(topic, index, &current)
             {
@@ -210,16 +210,19 @@ impl<'a> UncleanRecovery<'a> {
     ) -> Option<(Partition, RecoveryOutcome)> {
         let partition = topic.partition(index)?;
         assert!(partition.leader.is_none(), "a recovery replaces no leader");
-        let (leader, log) = best_log(partition, logs)?;
-        let has_complete_replica = self.has_complete_replica(topic, partition, |id| {
+        let is_lossless = self.has_committed_records(topic, partition, |id| {
             logs.get(&id).is_some_and(Option::is_some)
         });
+        // An old copy of a disk may end in uncommitted records of a later epoch, which would rank first.
+        let mut candidates = logs.clone();
+        candidates.retain(|id, _| !is_lossless || !partition.disks.distrusted.contains(id));
+        let (leader, log) = best_log(partition, &candidates)?;
         // A log that missed an earlier unclean election has other records from that offset on.
         let diverged_at = log.last_epoch().and_then(|epoch| partition.truncated_since(Some(epoch)));
         let end = diverged_at.map_or(log.end, |offset| offset.min(log.end));
         // A leader whose local log is behind remote storage continues at the remote end offset.
         let end = topic.manifest_pointers.get(&index).map_or(end, |pointer| pointer.end.max(end));
-        let truncated_at = (!has_complete_replica).then_some(end);
+        let truncated_at = (!is_lossless).then_some(end);
         let change =
             PartitionChangeBuilder::new(self.image, partition, self.topic_settings.min_isr(topic));
         let next = change.elect_recovered(leader, truncated_at).build()?;
@@ -228,31 +231,31 @@ impl<'a> UncleanRecovery<'a> {
         Some((next, RecoveryOutcome { leader, truncated_at, end_offsets }))
     }
 
-    /// Whether an available replica is known to have every committed record.
-    fn has_complete_replica(
+    /// Whether the best log of the available replicas is known to have every committed record.
+    fn has_committed_records(
         &self,
         topic: &Topic,
         partition: &Partition,
         is_available: impl Fn(BrokerId) -> bool,
     ) -> bool {
-        !partition.isr.is_empty()
-            && partition.last_known_elr.iter().any(|id| is_available(*id))
+        partition.has_committed_records_on(self.image, is_available)
             && self.topic_settings.is_fsync(topic, partition)
     }
 
-    /// Whether the replica that an automatic election needs is available. With an empty ISR, that
-    /// is the last member of the last known ELR: it restarted last, so it had the most time to
-    /// flush. Otherwise it is any replica known to have every committed record.
-    fn has_required_log(
+    /// Whether the replicas that an automatic election needs are available. If some replicas have all committed
+    /// records, it waits for those. If none do and the ISR is empty, it waits for the last member of the last known
+    /// ELR, which restarted last and so had the most time to flush.
+    fn has_required_logs(
         &self,
         topic: &Topic,
         partition: &Partition,
         is_available: impl Fn(BrokerId) -> bool,
     ) -> bool {
-        match partition.last_known_elr.last() {
-            Some(last) if partition.isr.is_empty() => is_available(*last),
-            _ => self.has_complete_replica(topic, partition, is_available),
+        if self.has_committed_records(topic, partition, |_| true) {
+            return partition.has_committed_records_on(self.image, is_available);
         }
+        partition.isr.is_empty()
+            && partition.last_known_elr.last().is_some_and(|id| is_available(*id))
     }
 
     /// Returns the reports from unfenced replicas whose broker epoch and leader epoch are current.

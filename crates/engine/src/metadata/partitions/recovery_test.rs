@@ -7,7 +7,10 @@ use super::{ElectLeaderError, LogReport, LogReports, LogSummary, RecoveryOutcome
 use crate::ids::{BrokerId, LeaderEpoch};
 use crate::log::Epochs;
 use crate::metadata::invariants_test::{Cluster, parse_partition, registration};
-use crate::metadata::{Image, Partition, PartitionChangeCounts, Registration};
+use crate::metadata::{
+    Decision, Image, METADATA_VERSION, Partition, PartitionChangeCounts, Reassignment, Record,
+    Registration, ReplicaDisks,
+};
 
 /// Builds a log summary from `(leader epoch, start offset)` entries and a log end offset.
 fn log(epochs: &[(i32, i64)], end: i64) -> LogSummary {
@@ -106,19 +109,102 @@ fn a_requested_election_needs_a_current_report_from_every_live_replica() {
 
 #[test]
 fn last_isr_member_with_another_disk_needs_an_administrator_unless_that_is_a_snapshot() {
-    for durability in ["replicated", "fsync"] {
-        for (is_older_copy, leader) in [(false, None), (true, Some(BrokerId(2)))] {
-            let mut cluster = after_power_loss(durability, &[1, 2]);
-            let directory = wire::Uuid([9; 16]);
-            let replaced = Registration { directory, is_older_copy, ..registration(3, 2) };
-            cluster.run(|c| c.brokers().register_broker(replaced)).unwrap();
-            cluster.heartbeat(3);
-            let logs = [(1, 150), (2, 200), (3, 100)].map(|(id, end)| (id, log(&[(0, 0)], end)));
-            recover(&mut cluster, &logs, true);
-            assert_eq!(state(&cluster).leader, leader);
-            assert_eq!(state(&cluster).truncated_since(None), leader.map(|_| 200));
-        }
+    for (is_older_copy, leader) in [(false, None), (true, Some(BrokerId(2)))] {
+        let mut cluster = after_power_loss("replicated", &[1, 2]);
+        restart_with_other_disk(&mut cluster, 3, is_older_copy);
+        let logs = [(1, 150), (2, 200), (3, 100)].map(|(id, end)| (id, log(&[(0, 0)], end)));
+        recover(&mut cluster, &logs, true);
+        assert_eq!(state(&cluster).leader, leader);
+        assert_eq!(state(&cluster).truncated_since(None), leader.map(|_| 200));
     }
+}
+
+fn restart_with_other_disk(cluster: &mut Cluster, id: i32, is_older_copy: bool) {
+    let directory = wire::Uuid([9; 16]);
+    let replaced = Registration { directory, is_older_copy, ..registration(id, 3) };
+    cluster.run(|c| c.brokers().register_broker(replaced)).unwrap();
+    cluster.heartbeat(id);
+}
+
+#[test]
+fn with_fsync_the_other_two_disks_replace_that_of_the_last_isr_member() {
+    for is_older_copy in [false, true] {
+        let mut cluster = after_power_loss("fsync", &[1, 2]);
+        restart_with_other_disk(&mut cluster, 3, is_older_copy);
+        let diverged = log(&[(0, 0), (1, 150)], 160);
+        let logs = [(1, log(&[(0, 0)], 200)), (2, log(&[(0, 0)], 150)), (3, diverged)];
+        assert_eq!(recover(&mut cluster, &logs, true), 0);
+        assert_eq!(cluster.partition_state(), "1/1,2,3/1");
+    }
+}
+
+#[test]
+fn one_log_is_not_enough_after_a_power_loss_of_three_replicas() {
+    let mut cluster = after_power_loss("fsync", &[1, 2, 3]);
+    let logs = [(3, log(&[(0, 0)], 150)), (1, log(&[(0, 0)], 200))];
+    recover(&mut cluster, &logs[..1], false);
+    assert_eq!(cluster.partition_state(), "-/1,2,3/", "broker 3 may have been the slowest");
+    assert_eq!(recover(&mut cluster, &logs, true), 0);
+    assert_eq!(cluster.partition_state(), "1/1,2,3/1");
+}
+
+#[test]
+fn an_empty_disk_is_not_the_second_log() {
+    let mut cluster = after_power_loss("fsync", &[1, 2, 3]);
+    restart_with_other_disk(&mut cluster, 1, false);
+    let logs = [(3, log(&[(0, 0)], 150)), (1, log(&[], 0)), (2, log(&[(0, 0)], 200))];
+    recover(&mut cluster, &logs[..2], false);
+    assert_eq!(state(&cluster).leader, None);
+    assert_eq!(recover(&mut cluster, &logs, true), 0);
+    assert_eq!(cluster.partition_state(), "2/1,2,3/2");
+    assert_eq!(state(&cluster).disks.distrusted, [BrokerId(1)]);
+    cluster.catch_up();
+    assert_eq!(state(&cluster).disks.distrusted, []);
+}
+
+#[test]
+fn a_damaged_log_outside_the_isr_counts_until_its_broker_has_reported_it() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.set_partition("2/1,2,3/2,3");
+    assert!(state(&cluster).counts_on_log(&cluster.image, BrokerId(1)));
+    assert_eq!(cluster.propose_isr(1, &[]), Ok(()));
+    assert!(!state(&cluster).counts_on_log(&cluster.image, BrokerId(1)));
+}
+
+#[test]
+fn the_brokers_default_durability_counts_although_the_controller_has_another() {
+    let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
+    cluster.set_partition("1/1,2,3/1,2,3");
+    for id in 1..=3 {
+        let restarted = Registration { defaults_to_replicated: true, ..registration(id, 2) };
+        cluster.run(|c| c.brokers().register_broker(restarted)).unwrap();
+    }
+    (1..=3).for_each(|id| cluster.heartbeat(id));
+    assert_eq!(recover(&mut cluster, &[1, 2, 3].map(|id| (id, log(&[(0, 0)], 5))), true), 1);
+    assert_eq!(state(&cluster).truncated_since(None), Some(5));
+}
+
+/// Brokers of 0.4.0 must be able to read every record, and their leaders skip no disk.
+#[test]
+fn until_the_upgrade_is_finalized_the_last_isr_member_leads_and_no_disk_is_listed() {
+    let mut cluster = Cluster::with_brokers(3).with_setting("klamm.durability", "fsync");
+    let level = Record::Feature { name: METADATA_VERSION.into(), level: 12 };
+    cluster.run(|_| Decision { records: vec![level], reply: () });
+    cluster.set_partition("1/1,2,3/1,2,3");
+    restart_with_other_disk(&mut cluster, 3, false);
+    for id in [2, 1] {
+        cluster.run(|c| c.brokers().register_broker(registration(id, 2))).unwrap();
+    }
+    cluster.heartbeat(1);
+    assert_eq!(cluster.partition_state(), "1/1,2,3/1");
+    let reassignment = Reassignment { topic: "t".to_owned(), index: 0, replicas: Some(vec![1]) };
+    cluster.run(|c| c.replication().alter_reassignments(vec![reassignment], true));
+    assert_eq!(cluster.partition_state(), "1/1/1");
+    let is_readable_by_0_4 = |record: &Record| match record {
+        Record::Partition { partition, .. } => partition.disks == ReplicaDisks::default(),
+        _ => true,
+    };
+    assert!(cluster.log.iter().all(is_readable_by_0_4));
 }
 
 #[test]

@@ -85,6 +85,7 @@ impl Coordinator {
                 removing,
                 last_known_elr: Vec::new(),
                 truncations: Vec::new(),
+                disks: engine::metadata::ReplicaDisks::default(),
             };
             self.apply(&Record::Partition { topic_id: topic_id(name), index, partition });
         }

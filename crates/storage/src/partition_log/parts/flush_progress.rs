@@ -1,5 +1,7 @@
 //! How much of a log is durable, and whether a flush or a truncation is running.
 
+use std::ops::Range;
+
 use engine::Offset;
 use engine::log::durable::{DurableOffsets, SyncPoint};
 
@@ -11,7 +13,7 @@ use crate::journal::DurableBy;
 /// with a flush, which would persist state for the truncated records.
 #[derive(Clone, Copy)]
 pub struct FlushProgress {
-    /// The offset below which the segments are synced.
+    /// The offset below which the segments are synced, with all that recovery would otherwise rebuild.
     recovery_point: Offset,
     durable: DurableOffsets,
     /// The log end offset.
@@ -55,7 +57,7 @@ impl FlushProgress {
 
     /// Whether a sync of the journal is not enough to make the log durable.
     pub fn has_bypassed_journal(&self) -> bool {
-        self.durable.needs_flush()
+        self.durable.has_bypassed_journal()
     }
 
     /// Whether the log gets less than `bytes_max` between two syncs, even with an append of `bytes`.
@@ -80,12 +82,13 @@ impl FlushProgress {
     }
 
     /// Call this before [`crate::journal::Journal::sync`], and pass the result to [`Self::complete_journal_sync`] after it.
-    pub fn begin_journal_sync(&mut self) -> SyncPoint {
-        self.durable.begin_sync(self.end)
+    pub fn journal_sync_point(&self) -> SyncPoint {
+        self.durable.sync_point(self.end)
     }
 
     /// Advances [`Self::flushed_offset`] after a sync of the journal.
     pub fn complete_journal_sync(&mut self, point: SyncPoint) {
+        self.durable.count_sync();
         self.durable.on_journal_synced(point);
         self.assert_invariants();
     }
@@ -104,12 +107,18 @@ impl FlushProgress {
     pub(crate) fn begin_flush(&mut self) {
         assert!(!self.is_flushing(), "one flush runs at a time");
         self.running = Some(Job::Flush);
-        self.durable.begin_sync(self.end);
+        self.durable.count_sync();
     }
 
-    /// Advances [`Self::flushed_offset`], but not the recovery point, after [`crate::FlushJob::sync_records`].
+    /// Begins a sync of the records that are not synced in their segments, and returns their offsets.
+    pub(crate) fn begin_record_sync(&mut self) -> Range<Offset> {
+        self.durable.count_sync();
+        self.durable.segments_offset()..self.end
+    }
+
+    /// Advances [`Self::flushed_offset`], but not the recovery point, after [`crate::SyncJob::run`].
     pub fn complete_record_sync(&mut self, end: Offset) {
-        assert!(self.is_flushing(), "the records are synced by a flush");
+        assert!(!self.is_truncating(), "a truncation waits for the sync");
         self.durable.on_flushed(end);
         self.assert_invariants();
     }
@@ -157,7 +166,7 @@ mod tests {
     fn journal_sync_advances_the_flushed_offset_but_not_the_recovery_point() {
         let mut progress = FlushProgress::new(10, 10);
         progress.on_append(20, 100, DurableBy::Journal);
-        let point = progress.begin_journal_sync();
+        let point = progress.journal_sync_point();
         progress.on_append(30, 100, DurableBy::Journal);
         progress.complete_journal_sync(point);
         assert_eq!((progress.recovery_point(), progress.flushed_offset()), (10, 20));

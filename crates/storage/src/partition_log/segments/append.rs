@@ -93,7 +93,7 @@ impl SegmentList {
     /// Creates the directory for the first segment. Performs blocking I/O.
     pub(crate) fn create_dir(&mut self) -> io::Result<()> {
         self.dir.create()?;
-        self.unsynced = DirChanges::Created;
+        self.mark_names_dirty(DirChanges::Created);
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl SegmentList {
     pub(crate) fn remove_unused(&mut self) -> io::Result<()> {
         let unused = self.segments.pop_back().expect("there is an active segment");
         assert_eq!(unused.size, 0, "only a truncation removes the newest records");
-        self.mark_dir_dirty();
+        self.mark_names_dirty(DirChanges::Entries);
         recover::remove_segment(&**self.dir.disk(), self.dir.path(), unused.base)
     }
 
@@ -122,7 +122,7 @@ impl SegmentList {
 
     /// Seals the active segment and continues in a file that was just created.
     fn push(&mut self, base: Offset, file: Arc<dyn File>, now_ms: i64) {
-        self.mark_dir_dirty();
+        self.mark_names_dirty(DirChanges::Entries);
         match self.segments.back_mut() {
             Some(sealed) => {
                 assert!(sealed.size == 0 || sealed.end <= base, "segments do not overlap");
@@ -171,7 +171,7 @@ impl SegmentList {
         }
         if let Some(base) = new_base {
             if self.is_empty() {
-                self.unsynced = DirChanges::Created;
+                self.mark_names_dirty(DirChanges::Created);
             }
             self.push(base, Arc::clone(&file), now_ms);
         }

@@ -1,6 +1,7 @@
 //! What a flush writes and syncs of the segments, and what it leaves in memory.
 
-use std::path::PathBuf;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use engine::Offset;
@@ -8,7 +9,7 @@ use world::File;
 use world::disk::BLOCK_BYTES;
 
 use super::{DirChanges, SegmentList};
-use crate::job::{FlushJob, FlushReceipt, FlushedSegment, IndexWrite, WritebackJob};
+use crate::job::{FlushJob, FlushReceipt, FlushedSegment, IndexWrite, SyncJob, WritebackJob};
 use crate::segment::index::CACHED_ENTRIES_MAX;
 use crate::segment::name;
 
@@ -104,6 +105,29 @@ impl SegmentList {
         }
     }
 
+    /// Returns a job that syncs the records at these offsets, which reach to the end of the log.
+    pub(crate) fn sync_job(&mut self, offsets: Range<Offset>) -> SyncJob {
+        let names = std::mem::replace(&mut self.unsynced_names, DirChanges::None);
+        let mut files = Vec::new();
+        for segment in &self.segments {
+            // Recovery would take the padding of a sealed segment for the end of the log.
+            let was_sealed =
+                names != DirChanges::None && segment.was_trimmed && !segment.indexes_synced;
+            if segment.end > offsets.start || was_sealed {
+                files.push((self.dir.file(segment.base, name::LOG), segment.file.clone()));
+            }
+        }
+        let mut dirs = Vec::new();
+        if names != DirChanges::None {
+            dirs.push(self.dir.path().to_owned());
+        }
+        if names == DirChanges::Created {
+            files.push((self.dir.path().join(name::PARTITION_METADATA), None));
+            dirs.extend(self.dir.path().parent().map(Path::to_owned));
+        }
+        SyncJob { disk: Arc::clone(self.dir.disk()), files, dirs, end: offsets.end }
+    }
+
     /// Returns the file prefixes to evict from the page cache, to free memory for the replicas that
     /// serve reads.
     pub(crate) fn take_evictions(&mut self) -> Vec<(Arc<dyn File>, u64)> {
@@ -120,6 +144,7 @@ impl SegmentList {
 
     /// Records what a flush has covered, and closes the files that are complete.
     pub(crate) fn complete_flush(&mut self, flushed_segments: Vec<FlushedSegment>) {
+        self.unsynced_names = self.unsynced_names.min(self.unsynced);
         let active = self.segments.back().map(|active| active.base);
         for flushed in flushed_segments {
             let search = self.segments.binary_search_by_key(&flushed.base, |segment| segment.base);

@@ -36,6 +36,8 @@ pub struct SegmentList {
     dir: PartitionDir,
     segments: VecDeque<Segment>,
     unsynced: DirChanges,
+    /// Those of the changes without which the newest records would not be found, and that no sync has covered yet.
+    unsynced_names: DirChanges,
     swaps: SwapCounter,
     retained: Retained,
     /// The base offset of a segment that the next write job seals.
@@ -58,7 +60,15 @@ impl SegmentList {
         assert!(segments.iter().is_sorted_by_key(|it| it.base), "segments are loaded in order");
         let unsynced = if is_dir_dirty { DirChanges::Created } else { DirChanges::None };
         let (swaps, retained) = (SwapCounter::default(), Retained::default());
-        Self { dir, segments, unsynced, swaps, retained, roll_requested: None }
+        Self {
+            dir,
+            segments,
+            unsynced,
+            unsynced_names: unsynced,
+            swaps,
+            retained,
+            roll_requested: None,
+        }
     }
 
     pub(crate) fn dir(&self) -> &PartitionDir {
@@ -154,6 +164,12 @@ impl SegmentList {
     /// Makes the next flush sync the directory.
     pub(crate) fn mark_dir_dirty(&mut self) {
         self.unsynced = self.unsynced.max(DirChanges::Entries);
+    }
+
+    /// Makes both the next flush and the next sync of records cover a change at the end of the log.
+    fn mark_names_dirty(&mut self, changes: DirChanges) {
+        self.unsynced = self.unsynced.max(changes);
+        self.unsynced_names = self.unsynced_names.max(changes);
     }
 
     pub(crate) fn is_dir_dirty(&self) -> bool {

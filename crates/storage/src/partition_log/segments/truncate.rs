@@ -8,7 +8,7 @@ use std::path::Path;
 use engine::Offset;
 use world::{Disk, File, OpenMode};
 
-use super::SegmentList;
+use super::{DirChanges, SegmentList};
 use crate::recover;
 use crate::segment::index_copy;
 use crate::segment::lookup::check_entry;
@@ -55,7 +55,7 @@ impl SegmentList {
             segment.txn_index.truncate(valid_count);
         }
         self.sync_transaction_indexes()?;
-        self.mark_dir_dirty();
+        self.mark_names_dirty(DirChanges::Entries);
         Ok(Some(end))
     }
 

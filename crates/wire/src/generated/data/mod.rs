@@ -6,6 +6,7 @@ pub mod list_offsets;
 pub mod list_timestamps;
 pub mod offset_for_leader_epoch;
 pub mod produce;
+pub mod report_syncs;
 pub mod tend_tier;
 
 pub use delete_records::request::DeleteRecordsRequest;
@@ -20,5 +21,7 @@ pub use offset_for_leader_epoch::request::OffsetForLeaderEpochRequest;
 pub use offset_for_leader_epoch::response::OffsetForLeaderEpochResponse;
 pub use produce::request::ProduceRequest;
 pub use produce::response::ProduceResponse;
+pub use report_syncs::request::ReportSyncsRequest;
+pub use report_syncs::response::ReportSyncsResponse;
 pub use tend_tier::request::TendTierRequest;
 pub use tend_tier::response::TendTierResponse;

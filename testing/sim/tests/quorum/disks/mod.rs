@@ -5,4 +5,5 @@ mod copies;
 mod corruption;
 mod journal;
 pub(crate) mod logs;
+mod slow;
 mod unclean;
