@@ -31,6 +31,8 @@ jobs:
           - name: simulate
             arguments: --workload lasting-faults --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}2000
           - name: simulate
+            arguments: --workload outages --brokers 5 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}2000
+          - name: simulate
             arguments: --workload copies --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}2000
           - name: simulate
             arguments: --via-bucket --brokers 3 --jobs 4 --seeds ${{ github.run_number }}00000..${{ github.run_number }}20000

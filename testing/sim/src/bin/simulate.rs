@@ -108,7 +108,9 @@ fn main() -> ExitCode {
         {
             Err(anyhow::anyhow!("this workload needs --brokers 3"))
         }
-        _ if args.workload == Workload::LastingFaults && args.brokers < 3 => {
+        _ if matches!(args.workload, Workload::LastingFaults | Workload::Outages)
+            && args.brokers < 3 =>
+        {
             Err(anyhow::anyhow!("this workload needs --brokers 3 or 5"))
         }
         _ if args.workload == Workload::Copies && ![1, 3].contains(&args.brokers) => {

@@ -94,6 +94,23 @@ pub const LASTING_FAULTS: [Check; 13] = [
     Check { name: "watermark_monotonic", run: watermark_monotonic::check },
 ];
 
+/// The properties of a run in which all machines lose power.
+pub const OUTAGES: [Check; 13] = [
+    Check { name: "no_acked_loss", run: no_acked_loss::check },
+    Check { name: "committed_offset_not_lost", run: committed_offset_not_lost::check },
+    Check { name: "converges", run: converges::check },
+    Check { name: "no_duplicate", run: no_duplicate::check },
+    Check { name: "nothing_invented", run: nothing_invented::check },
+    Check { name: "offsets_dense", run: offsets_dense::check },
+    Check { name: "one_owner_per_generation", run: one_owner_per_generation::check },
+    Check { name: "order_per_partition", run: order_per_partition::check },
+    Check { name: "reads_agree", run: reads_agree::check },
+    Check { name: "reads_intact", run: reads_intact::check },
+    Check { name: "recovers", run: recovers::check },
+    Check { name: "replicas_agree", run: replicas_agree::check },
+    Check { name: "watermark_monotonic", run: watermark_monotonic::check },
+];
+
 /// A compact notation for histories, for the checks' own tests.
 #[cfg(test)]
 mod test_support {

@@ -18,6 +18,10 @@ pub(super) struct ClientContext {
     pub(super) prefix: &'static str,
     pub(super) seed: u64,
     pub(super) brokers: usize,
+    /// The replica count of new topics.
+    pub(super) replicas: i16,
+    /// Whether `views` has `replicated` durability. Otherwise all topics have the default.
+    pub(super) has_replicated_topic: bool,
     pub(super) has_bucket: bool,
     /// The topics' settings if there is a bucket.
     pub(super) tiering: &'static [(&'static str, &'static str)],
@@ -38,6 +42,8 @@ impl ClientContext {
             prefix: BROKER_PREFIX,
             seed,
             brokers,
+            replicas: if brokers == 1 { 1 } else { 3 },
+            has_replicated_topic: true,
             has_bucket,
             tiering,
             history,
@@ -77,18 +83,19 @@ impl ClientContext {
         Cluster::new(world.clone(), options)
     }
 
-    /// Returns a topic with the standard settings, and three replicas if there are several brokers.
+    /// Returns a topic with the standard settings.
     pub(super) fn topic(&self, name: &str, partitions: i32) -> NewTopic {
-        let durability = if name == VIEWS { "replicated" } else { "fsync" };
-        let (replicas, in_sync) = if self.brokers == 1 { (1, "1") } else { (3, "2") };
-        let configs = [("klamm.durability", durability), ("min.insync.replicas", in_sync)];
+        let mut configs = vec![("min.insync.replicas", if self.brokers == 1 { "1" } else { "2" })];
+        if name == VIEWS && self.has_replicated_topic {
+            configs.push(("klamm.durability", "replicated"));
+        }
         let bucket_settings = self.tiering.iter().copied().filter(|_| self.has_bucket);
         let configs = configs.into_iter().chain(bucket_settings);
         let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned()));
         NewTopic {
             name: name.to_owned(),
             partitions: Some(partitions),
-            replicas: Some(replicas),
+            replicas: Some(self.replicas),
             configs: configs.collect(),
         }
     }

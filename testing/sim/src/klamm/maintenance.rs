@@ -83,6 +83,13 @@ impl Administrator {
         details.is_some_and(|details| !details.is_fenced && details.in_sync == details.replicas)
     }
 
+    /// Whether the broker is a voter with the disk that it has now.
+    pub(super) async fn votes_with_its_disk(&self, id: i32) -> bool {
+        let Ok(quorum) = self.admin().describe_quorum().await else { return false };
+        let directory = directory_id(&self.simulation, self.host(id));
+        directory.is_some() && quorum.voters.get(&id) == directory.as_ref()
+    }
+
     /// Performs the operation, then reverts it. Returns whether it took effect.
     pub(super) async fn execute(&self, id: i32, fault: &Fault) -> bool {
         match fault.kind {

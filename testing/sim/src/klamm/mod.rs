@@ -13,13 +13,14 @@
 //! | `recovery` | replaces them and the fault schedule in runs that lose records |
 //! | `copies` | replaces clients and schedule, and starts brokers from snapshots of disks |
 //! | `lasting` | adds patient clients, and replaces the schedule by one fault that lasts |
+//! | `outages` | replaces the schedule by power cuts of all machines |
 //! | `mirror` | replaces clients and schedule, and adds a second cluster, which this one copies |
 //! | `moves` | reassigns replicas and elects leaders, given several brokers |
 //! | `maintenance` | voter changes, drains, leases, balancing, and adding and removing a broker |
 //! | `bucket` | looks for orphaned and missing objects at the end |
 //! | `replicas` | waits for all replicas to be in sync at the end, and compares their logs |
 //!
-//! `orders` uses `klamm.durability=fsync`, and `views` does not. With three brokers, each partition
+//! `orders` has the default durability, and `views` has `replicated`. With three brokers, each partition
 //! has three replicas and a minimum ISR of two.
 
 use std::cell::{Cell, RefCell};
@@ -49,6 +50,7 @@ mod lasting;
 mod maintenance;
 mod mirror;
 mod moves;
+mod outages;
 mod produce;
 mod queues;
 mod read;
@@ -103,6 +105,8 @@ pub enum Workload {
     LastingFaults,
     /// Brokers, whole clusters and clones start from snapshots of disks. Needs one broker or three.
     Copies,
+    /// The default clients and durability, while all machines lose power and disks are lost. Needs three brokers or more.
+    Outages,
 }
 
 /// A cluster of real brokers as the system under test. Create one for each run.
@@ -161,6 +165,10 @@ impl Klamm {
         let mut ctx = ClientContext::new(self.brokers, simulation.seed(), Rc::clone(history));
         if self.has_disk_pressure(simulation.seed()) {
             ctx.tiering = &bucket::PRESSURE_TOPIC_SETTINGS;
+        }
+        if self.workload == Workload::Outages {
+            ctx.replicas = outages::replicas(simulation.seed(), self.brokers);
+            ctx.has_replicated_topic = false;
         }
         Rc::new(ctx)
     }
@@ -223,6 +231,7 @@ impl System for Klamm {
             Workload::Drills => &checks::drills::ALL,
             Workload::LastingFaults => &checks::LASTING_FAULTS,
             Workload::Copies => &checks::copies::ALL,
+            Workload::Outages => &checks::OUTAGES,
         }
     }
 
@@ -232,6 +241,7 @@ impl System for Klamm {
             Workload::Mirror => &mirror::FAULTS,
             Workload::Drills => &mirror::drills::STEPS,
             Workload::LastingFaults => &lasting::FAULTS,
+            Workload::Outages => &outages::FAULTS,
             // The last step needs other replicas.
             Workload::Copies if self.brokers == 1 => &copies::FAULTS[..3],
             Workload::Copies => &copies::FAULTS,
@@ -251,6 +261,7 @@ impl System for Klamm {
             Workload::Drills => Some(Box::pin(mirror::drills::run(klamm, simulation, history))),
             Workload::LastingFaults => Some(Box::pin(lasting::run(klamm, simulation, history))),
             Workload::Copies => Some(Box::pin(copies::run(klamm, simulation, history))),
+            Workload::Outages => Some(Box::pin(outages::run(klamm, simulation, history))),
             _ => None,
         }
     }
@@ -302,6 +313,7 @@ impl System for Klamm {
             Workload::Queues => queues::SETTINGS,
             Workload::Recovery => recovery::SETTINGS,
             Workload::LastingFaults => lasting::SETTINGS,
+            Workload::Outages => outages::SETTINGS,
             Workload::Mirror | Workload::Drills => transactions::SETTINGS,
         };
         let restore = self.is_restoring.get().then_some(("klamm.tier.restore", "true"));
@@ -453,7 +465,8 @@ impl System for Klamm {
             | Workload::Mirror
             | Workload::Drills
             | Workload::LastingFaults
-            | Workload::Copies => {
+            | Workload::Copies
+            | Workload::Outages => {
                 unreachable!("its script starts the clients")
             }
         }

@@ -68,6 +68,11 @@ fn the_lasting_fault_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::LastingFaults);
 }
 
+#[test]
+fn the_outage_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Outages);
+}
+
 fn check(workload: Workload) {
     let panics = PanicRecorder::install();
     let run =
