@@ -69,6 +69,19 @@ fn verify_prints_the_brokers_verdict_unless_it_is_skipped() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn verify_fails_on_what_a_paused_mirror_has_not_compared() -> Result<()> {
+    let (source, copy) = start()?;
+    copy.run_klamm("mirror pause m")?;
+    source.run_klamm("topic alter orders -c retention.ms=987654321")?;
+    let unknown = "settings, groups: they are compared only while the mirror runs";
+    assert_prints(&copy, "mirror verify m", &["exit code 1", unknown, "add --skip settings"]);
+    assert_prints(&copy, "mirror verify m -o json", &["exit code 1", unknown]);
+    assert_prints(&copy, "mirror verify m --skip settings", &["exit code 1", "groups: they are"]);
+    assert_prints(&copy, "mirror verify m --skip settings,groups", &["exit code 0"]);
+    Ok(())
+}
+
 const GROUPS: [&str; 3] = ["ahead", "behind", "missing"];
 
 /// Reads what a mirror copies besides records, as a client of one cluster.

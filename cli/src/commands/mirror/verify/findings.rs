@@ -25,7 +25,7 @@ pub(super) struct Difference {
 #[derive(Default)]
 pub(super) struct Findings {
     pub(super) differences: BTreeSet<Difference>,
-    /// What differs on purpose, may be hidden, or has not been compared.
+    /// What differs on purpose, or may be hidden.
     pub(super) warnings: BTreeSet<String>,
     /// Whether the brokers have yet to compare something.
     is_incomplete: bool,
@@ -35,6 +35,11 @@ impl Findings {
     fn add_for_topic(&mut self, topic: &str, cause: impl std::fmt::Display) {
         let text = format!("{topic}: {cause}");
         self.differences.insert(Difference { topic: Some(topic.to_owned()), text });
+    }
+
+    /// What has not been compared may differ, so it fails the command too.
+    fn add_unknown(&mut self, text: String) {
+        self.differences.insert(Difference { topic: None, text });
     }
 }
 
@@ -68,19 +73,36 @@ impl Verification<'_> {
         if self.args.topic.is_empty() {
             findings.warnings.extend(topics.notices.into_iter().map(|it| it.message));
         }
+        let compared = self.compared_by_brokers();
+        if compared.is_empty() {
+            return Ok(findings);
+        }
         if !self.state.is_copying() {
+            let kinds = compared.join(", ");
+            findings.add_unknown(format!("{kinds}: they are compared only while the mirror runs"));
             return Ok(findings);
         }
         if !mirror.unexamined.is_empty() {
             findings.is_incomplete = true;
             let names = mirror.unexamined.join(", ");
-            findings.warnings.insert(format!("not compared with the source yet: {names}"));
+            findings.add_unknown(format!("not compared with the source yet: {names}"));
         }
         if self.compares(Kind::Groups) && mirror.groups_age_ms > SETTLE_TIME.as_millis() as i64 {
             let age = output::age(mirror.groups_age_ms);
             findings.warnings.insert(format!("the copied group offsets are {age} old"));
         }
         Ok(findings)
+    }
+
+    /// Names the kinds for which this command relies on the brokers' verdict.
+    fn compared_by_brokers(&self) -> Vec<&'static str> {
+        let kinds = [
+            (Kind::Settings, "settings"),
+            (Kind::Groups, "groups"),
+            (Kind::Acls, "ACLs"),
+            (Kind::Schemas, "schemas"),
+        ];
+        kinds.into_iter().filter(|(kind, _)| self.compares(*kind)).map(|(_, name)| name).collect()
     }
 
     /// Adds the problems in the mirror's status.

@@ -155,10 +155,6 @@ pub(super) async fn run(args: &VerifyArgs, session: &Session) -> Result<(), Fail
     findings.warnings.iter().for_each(|warning| output::warning(printable(warning)));
     if verification.state.is_promoted() {
         output::note("only topics and records are compared after a promotion");
-    } else if !verification.state.is_copying() {
-        output::warning(
-            "settings, groups, ACLs and schemas are compared only while the mirror runs",
-        );
     }
     let mut outcomes: Vec<_> =
         outcomes.into_iter().map(|(topic, outcome)| Outcome { topic, ..outcome }).collect();
