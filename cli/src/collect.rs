@@ -62,7 +62,9 @@ impl CollectArgs {
 async fn startup_failure(cluster: &client::Cluster) -> Option<Failure> {
     for address in &cluster.options().bootstrap {
         if let Some(wait) = startup::wait_of(cluster, address).await {
-            return Some(Failure::new(format!("{address} runs, but does not serve: {wait}")));
+            return Some(
+                Failure::new(wait).context(format_args!("{address} runs, but does not serve")),
+            );
         }
     }
     None

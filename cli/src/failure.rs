@@ -11,7 +11,7 @@ use std::io;
 use std::process::ExitCode;
 
 use client::admin::schemas::RegistryError;
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport};
 
 /// The reason why a command failed.
 #[derive(Clone, Debug)]
@@ -29,17 +29,17 @@ pub(crate) enum Kind {
 
 impl Failure {
     /// Returns a runtime failure, with exit code 1.
-    pub(crate) fn new(message: impl fmt::Display) -> Self {
-        Self::of_kind(Kind::Failed, message)
+    pub(crate) fn new(cause: impl ToReport) -> Self {
+        Self::of_kind(Kind::Failed, cause)
     }
 
-    pub(crate) fn of_kind(kind: Kind, message: impl fmt::Display) -> Self {
-        Self(ErrorReport::parse_as(kind, message))
+    pub(crate) fn of_kind(kind: Kind, cause: impl ToReport) -> Self {
+        Self(ErrorReport::new(kind, cause))
     }
 
     /// Returns a usage error, with exit code 2.
-    pub(crate) fn usage(message: impl fmt::Display) -> Self {
-        Self::of_kind(Kind::Usage, message)
+    pub(crate) fn usage(cause: impl ToReport) -> Self {
+        Self::of_kind(Kind::Usage, cause)
     }
 
     /// Sets the hint.
@@ -56,9 +56,8 @@ impl Failure {
 
     /// Puts what has failed before the message.
     #[must_use]
-    pub(crate) fn context(mut self, context: impl fmt::Display) -> Self {
-        self.0.message = format!("{context}: {}", self.0.message);
-        self
+    pub(crate) fn context(self, context: impl fmt::Display) -> Self {
+        Self(self.0.context(context))
     }
 
     pub(crate) fn kind(&self) -> Kind {
@@ -96,7 +95,7 @@ impl fmt::Display for Failure {
 
 impl From<diagnostics::names::Mistake> for Failure {
     fn from(mistake: diagnostics::names::Mistake) -> Self {
-        Self::usage(mistake.problem).hint(mistake.hint)
+        Self::usage(mistake)
     }
 }
 
@@ -143,18 +142,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn embedded_hint_is_printed_on_its_own_line() {
-        let failure = Failure::new("the port is taken; hint: choose another");
+    fn the_hint_of_the_cause_is_printed_on_its_own_line() {
+        let failure = Failure::new(error_report::hinted("the port is taken", "choose another"));
         assert_eq!(failure.to_string(), "error: the port is taken\nhint: choose another");
     }
 
     #[test]
     fn the_error_code_of_a_broker_is_not_part_of_its_hint() {
-        let failure = Failure::from(client::Error::Refused {
-            context: "orders-0".to_owned(),
-            code: wire::ErrorCode::PolicyViolation,
-            message: Some("it is mirrored; hint: cut over".to_owned()),
-        });
+        let code = wire::ErrorCode::PolicyViolation.number();
+        let message = wire::Str::from("it is mirrored; hint: cut over");
+        let result = client::Error::check(code, || "orders-0".to_owned(), Some(&message));
+        let failure = Failure::from(result.unwrap_err());
         assert_eq!(
             failure.to_string(),
             "error: orders-0: it is mirrored (POLICY_VIOLATION)\nhint: cut over"

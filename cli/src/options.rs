@@ -10,6 +10,7 @@ use clap::{ArgMatches, Command};
 use client::Admin;
 use client::admin::{ConfigResource, ConfigSource};
 use client::partitioner::Partitioner;
+use error_report::ErrorReport;
 use records::position::Start;
 use records::time::Time;
 use records::units;
@@ -124,25 +125,25 @@ pub(crate) struct Wait {
 }
 
 /// Parses a duration such as `5s`, `200ms` or `1m`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    Ok(units::duration(text)?)
+pub(crate) fn duration(text: &str) -> Result<Duration, records::Problem> {
+    units::duration(text)
 }
 
 /// Parses a size such as `512`, `10Mi` or `5MB`.
-pub(crate) fn size(text: &str) -> Result<u64, String> {
-    Ok(units::size(text)?)
+pub(crate) fn size(text: &str) -> Result<u64, records::Problem> {
+    units::size(text)
 }
 
 /// Parses a position in a partition.
-pub(crate) fn position(text: &str) -> Result<Start, String> {
+pub(crate) fn position(text: &str) -> Result<Start, records::Problem> {
     note_missing_zone(text);
-    Ok(records::position::parse(text)?)
+    records::position::parse(text)
 }
 
 /// Parses a point in time.
-pub(crate) fn time(text: &str) -> Result<Time, String> {
+pub(crate) fn time(text: &str) -> Result<Time, records::Problem> {
     note_missing_zone(text);
-    Ok(records::time::parse(text)?)
+    records::time::parse(text)
 }
 
 fn note_missing_zone(text: &str) {
@@ -176,12 +177,13 @@ pub(crate) fn partitioner() -> impl TypedValueParser<Value = Partitioner> {
 }
 
 /// Parses `KEY=VALUE`, and converts a duration or size with a unit to the number that the setting takes.
-pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
+pub(crate) fn setting(text: &str) -> Result<(String, String), ErrorReport> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     if key.trim().is_empty() {
-        return Err("the key is empty".to_owned());
+        return Err("the key is empty".into());
     }
-    Ok((key.trim().to_owned(), units::parse_setting(key.trim(), value)?))
+    let value = units::parse_setting(key.trim(), value).map_err(|problem| problem.with_kind(()))?;
+    Ok((key.trim().to_owned(), value))
 }
 
 /// Warns of each key of `--unset` that changes nothing, because the brokers accept any name.

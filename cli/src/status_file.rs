@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crds::conditions::{self, ConditionStatus};
 use crds::{Kind, Resource};
+use error_report::ErrorReport;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use world::Disk;
@@ -31,7 +32,7 @@ pub(crate) struct StatusFile {
     /// Why declared changes were rejected.
     pub(crate) problems: Vec<String>,
     /// Why files or documents cannot be read.
-    pub(crate) file_errors: Vec<String>,
+    pub(crate) file_errors: Vec<ErrorReport>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,7 +45,7 @@ struct StatusJson {
     #[serde(default)]
     problems: Vec<String>,
     #[serde(default, rename = "fileErrors")]
-    file_errors: Vec<String>,
+    file_errors: Vec<ErrorReport>,
 }
 
 /// Parses a resource from JSON. Returns `None` if the value is not a valid resource.

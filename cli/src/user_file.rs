@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8};
+use error_report::{ErrorReport, hinted};
 
 /// The largest manifest or properties file.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
@@ -21,13 +22,13 @@ pub(crate) fn length(path: &Path) -> Option<u64> {
 }
 
 /// The message for a file that cannot be read.
-pub(crate) fn unreadable(path: &Path, cause: impl std::fmt::Display) -> String {
-    format!("cannot read {}: {cause}", path.display())
+pub(crate) fn unreadable(path: &Path, cause: impl std::fmt::Display) -> ErrorReport {
+    format!("cannot read {}: {cause}", path.display()).into()
 }
 
 /// Opens `path` for reading.
 #[expect(clippy::disallowed_methods, reason = "world::Disk cannot stream from a pipe")]
-pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, String> {
+pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, ErrorReport> {
     if path == STDIN {
         return Ok(Box::new(io::stdin()));
     }
@@ -35,7 +36,7 @@ pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, String> {
 }
 
 /// Reads `path` to its end, or fails if it has more than `limit` bytes.
-pub(crate) fn bytes(path: &Path, limit: u64) -> Result<Vec<u8>, String> {
+pub(crate) fn bytes(path: &Path, limit: u64) -> Result<Vec<u8>, ErrorReport> {
     let too_large =
         || unreadable(path, format_args!("it exceeds the limit of {} MiB", limit >> 20));
     if length(path).is_some_and(|length| length > limit) {
@@ -47,7 +48,7 @@ pub(crate) fn bytes(path: &Path, limit: u64) -> Result<Vec<u8>, String> {
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark.
-pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, String> {
+pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, ErrorReport> {
     let (text, encoding, is_malformed) = UTF_8.decode(bytes);
     if is_malformed || text.contains('\0') {
         return Err(not_text(path, encoding));
@@ -56,12 +57,12 @@ pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, String> {
 }
 
 /// Reads a text file.
-pub(crate) fn text(path: &Path) -> Result<String, String> {
+pub(crate) fn text(path: &Path) -> Result<String, ErrorReport> {
     decode(path, &bytes(path, TEXT_BYTES_MAX)?)
 }
 
 /// Like [`text`], but the encoding of comments does not matter. Java writes them in ISO 8859-1.
-pub(crate) fn properties(path: &Path) -> Result<String, String> {
+pub(crate) fn properties(path: &Path) -> Result<String, ErrorReport> {
     let bytes = bytes(path, TEXT_BYTES_MAX)?;
     let (text, encoding, _) = UTF_8.decode(&bytes);
     let is_malformed = |line: &str| {
@@ -74,8 +75,8 @@ pub(crate) fn properties(path: &Path) -> Result<String, String> {
     Ok(text.into_owned())
 }
 
-fn not_text(path: &Path, encoding: &'static Encoding) -> String {
-    format!("{} is not {} text; hint: save it as UTF-8", path.display(), encoding.name())
+fn not_text(path: &Path, encoding: &'static Encoding) -> ErrorReport {
+    hinted(format!("{} is not {} text", path.display(), encoding.name()), "save it as UTF-8")
 }
 
 #[cfg(test)]
@@ -84,7 +85,10 @@ mod tests {
 
     use super::*;
 
-    fn read(reader: fn(&Path) -> Result<String, String>, content: &[u8]) -> Result<String, String> {
+    fn read(
+        reader: fn(&Path) -> Result<String, ErrorReport>,
+        content: &[u8],
+    ) -> Result<String, ErrorReport> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(content).unwrap();
         reader(file.path())
@@ -102,14 +106,14 @@ mod tests {
             assert_eq!(read(properties, content).unwrap(), "aä");
         }
         assert!(read(properties, b"# M\xe4rz\na=1").unwrap().ends_with("\na=1"));
-        assert!(read(properties, b"#\ra=\xe4").unwrap_err().contains("is not UTF-8"));
-        assert!(read(text, b"a\xe4").unwrap_err().contains("is not UTF-8"));
-        assert!(read(properties, b"a\0=\0").unwrap_err().contains("is not UTF-8"));
+        assert!(read(properties, b"#\ra=\xe4").unwrap_err().message.contains("is not UTF-8"));
+        assert!(read(text, b"a\xe4").unwrap_err().message.contains("is not UTF-8"));
+        assert!(read(properties, b"a\0=\0").unwrap_err().message.contains("is not UTF-8"));
     }
 
     #[test]
     fn endless_input_is_refused_at_the_limit() {
         let error = text(Path::new("/dev/zero")).unwrap_err();
-        assert_eq!(error, "cannot read /dev/zero: it exceeds the limit of 16 MiB");
+        assert_eq!(error.message, "cannot read /dev/zero: it exceeds the limit of 16 MiB");
     }
 }

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use error_report::ToReport;
 use futures_util::{Stream, StreamExt};
 use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
@@ -142,7 +143,7 @@ impl Request {
     }
 
     /// Parses a field, unless it is blank.
-    pub(crate) fn parse_with<T, E: std::fmt::Display>(
+    pub(crate) fn parse_with<T, E: ToReport>(
         &self,
         name: &str,
         parse: impl Fn(&str) -> std::result::Result<T, E>,
@@ -150,7 +151,7 @@ impl Request {
         let text = Some(self.text(name).trim()).filter(|it| !it.is_empty());
         text.map(parse)
             .transpose()
-            .map_err(|cause| Problem::invalid(format_args!("{name}: {cause}")))
+            .map_err(|cause| Problem::invalid(cause.to_report().context(name)))
     }
 
     pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>> {

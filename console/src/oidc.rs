@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use auth::{Endpoint, Source};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use error_report::ToReport;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use world::World;
@@ -127,7 +128,7 @@ impl Oidc {
         let failed = |error: auth::Error| {
             Problem::new(
                 hyper::StatusCode::BAD_GATEWAY,
-                format_args!("the identity provider: {error}"),
+                error.to_report().context("the identity provider"),
             )
         };
         let endpoint =

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use client::admin::schemas::RegistryError;
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport};
 use hyper::StatusCode;
 use records::ProblemKind;
 use wire::ErrorCode;
@@ -18,9 +18,8 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// Errors of other crates have their hint in the message.
-    pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
-        let ErrorReport { message, hint, .. } = ErrorReport::parse(message);
+    pub(crate) fn new(status: StatusCode, cause: impl ToReport) -> Self {
+        let ErrorReport { message, hint, .. } = cause.to_report();
         Self { status, message, hint }
     }
 
@@ -33,28 +32,28 @@ impl Problem {
         Self { hint: Some(hint), ..self }
     }
 
-    pub(crate) fn invalid(message: impl Display) -> Self {
-        Self::new(StatusCode::UNPROCESSABLE_ENTITY, message)
+    pub(crate) fn invalid(cause: impl ToReport) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, cause)
     }
 
-    pub(crate) fn not_found(message: impl Display) -> Self {
-        Self::new(StatusCode::NOT_FOUND, message)
+    pub(crate) fn not_found(cause: impl ToReport) -> Self {
+        Self::new(StatusCode::NOT_FOUND, cause)
     }
 
-    pub(crate) fn forbidden(message: impl Display) -> Self {
-        Self::new(StatusCode::FORBIDDEN, message)
+    pub(crate) fn forbidden(cause: impl ToReport) -> Self {
+        Self::new(StatusCode::FORBIDDEN, cause)
     }
 
-    pub(crate) fn unauthorized(message: impl Display) -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, message)
+    pub(crate) fn unauthorized(cause: impl ToReport) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, cause)
     }
 
-    pub(crate) fn unavailable(message: impl Display) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    pub(crate) fn unavailable(cause: impl ToReport) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, cause)
     }
 
-    pub(crate) fn too_many(message: impl Display) -> Self {
-        Self::new(StatusCode::TOO_MANY_REQUESTS, message)
+    pub(crate) fn too_many(cause: impl ToReport) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, cause)
     }
 
     pub(crate) fn is_outage(&self) -> bool {

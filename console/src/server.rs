@@ -200,6 +200,6 @@ async fn next_data(incoming: &mut Incoming, length: usize) -> Result<Option<Byte
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "a request may have 8 MiB"));
     }
     let frame = incoming.frame().await.transpose();
-    let frame = frame.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error))?;
+    let frame = frame.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?;
     Ok(frame.map(|it| it.into_data().unwrap_or_default()))
 }

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use error_report::{ErrorReport, ToReport};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use serde_saphyr::Spanned;
@@ -42,23 +43,26 @@ pub struct ParseError {
     pub error: Box<FieldError>,
 }
 
-impl fmt::Display for ParseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.source)?;
-        if self.line > 0 {
-            write!(f, ":{}:{}", self.line, self.column)?;
+impl ToReport for ParseError {
+    fn to_report(&self) -> ErrorReport {
+        let FieldError { path, message, hint } = &*self.error;
+        let mut report = ErrorReport { kind: (), message: message.clone(), hint: hint.clone() };
+        if !path.is_empty() {
+            report = report.context(path);
         }
         if let Some(resource) = &self.parse_resource {
-            write!(f, ": {resource}")?;
+            report = report.context(resource);
         }
-        if !self.error.path.is_empty() {
-            write!(f, ": {}", self.error.path)?;
+        match self.line {
+            0 => report.context(&self.source),
+            line => report.context(format_args!("{}:{line}:{}", self.source, self.column)),
         }
-        write!(f, ": {}", self.error.message)?;
-        match &self.error.hint {
-            Some(hint) => write!(f, "; hint: {hint}"),
-            None => Ok(()),
-        }
+    }
+}
+
+impl fmt::Display for ParseError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_report().fmt(f)
     }
 }
 

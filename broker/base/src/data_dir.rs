@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use engine::BrokerId;
+use error_report::{ErrorReport, ToReport, hinted};
 use storage::{LogDir, sealed};
 use wire::Uuid;
 use world::disk::LockGuard;
@@ -17,18 +18,14 @@ const JOURNAL_FORMAT: u32 = 2;
 
 /// The reason why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum DataDirError {
     /// Another process holds the lock.
-    #[error("{path} is in use by another klamm; hint: stop it, or choose another directory")]
     InUse {
         /// The directory.
         path: PathBuf,
     },
     /// The directory belongs to another broker.
-    #[error(
-        "{path} belongs to {key} {found}, this broker has {expected}; hint: it is another broker's \
-         directory, or the configuration has changed"
-    )]
     IdentityMismatch {
         /// The directory.
         path: PathBuf,
@@ -40,11 +37,6 @@ pub enum DataDirError {
         expected: String,
     },
     /// The directory belongs to another cluster.
-    #[error(
-        "{path} belongs to cluster.id {found}, this broker has {expected}; hint: it is another broker's \
-         directory, or the configuration has changed; to start a clone from a snapshot, set \
-         klamm.clone.of={found}"
-    )]
     OtherCluster {
         /// The directory.
         path: PathBuf,
@@ -54,10 +46,6 @@ pub enum DataDirError {
         expected: String,
     },
     /// The directory was written by a newer version.
-    #[error(
-        "{path} has format {found}, but this version supports up to {JOURNAL_FORMAT}; hint: run a newer \
-         version of klamm"
-    )]
     UnsupportedFormat {
         /// The directory.
         path: PathBuf,
@@ -65,25 +53,16 @@ pub enum DataDirError {
         found: String,
     },
     /// The directory has never been used by a broker.
-    #[error(
-        "{path} is not a broker data directory: it has no meta.properties; hint: use the path in \
-         the broker's log.dirs"
-    )]
     NotADataDir {
         /// The directory.
         path: PathBuf,
     },
     /// The directory was written by Apache Kafka.
-    #[error(
-        "{path} looks like an Apache Kafka data directory: its meta.properties has no klamm.format; \
-         hint: set log.dirs to an empty directory, and copy the topics with MirrorMaker 2"
-    )]
     Kafka {
         /// The directory.
         path: PathBuf,
     },
     /// The identity file is corrupt.
-    #[error("{path}: {problem}; hint: restore meta.properties from a backup")]
     CorruptIdentity {
         /// The file.
         path: PathBuf,
@@ -91,16 +70,11 @@ pub enum DataDirError {
         problem: String,
     },
     /// The directory was used before, and the quorum's files are gone.
-    #[error(
-        "{path} is missing; hint: restore it from a backup, or, if other brokers have all the \
-         data, empty the whole data directory"
-    )]
     NoMetadata {
         /// The metadata directory.
         path: PathBuf,
     },
     /// An I/O operation failed.
-    #[error("cannot use {path}: {source}{}", hint(source))]
     Io {
         /// The directory.
         path: PathBuf,
@@ -109,14 +83,75 @@ pub enum DataDirError {
     },
 }
 
-fn hint(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::PermissionDenied => {
-            "; hint: the user that runs klamm must own it; in Klamm's image, that is user 65532, and data belongs in /data"
+impl ToReport for DataDirError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::InUse { path } => hinted(
+                format!("{} is in use by another klamm", path.display()),
+                "stop it, or choose another directory",
+            ),
+            Self::IdentityMismatch { path, key, found, expected } => hinted(
+                format!("{} belongs to {key} {found}, this broker has {expected}", path.display()),
+                "it is another broker's directory, or the configuration has changed",
+            ),
+            Self::OtherCluster { path, found, expected } => hinted(
+                format!(
+                    "{} belongs to cluster.id {found}, this broker has {expected}",
+                    path.display()
+                ),
+                format!(
+                    "it is another broker's directory, or the configuration has changed; to \
+                     start a clone from a snapshot, set klamm.clone.of={found}"
+                ),
+            ),
+            Self::UnsupportedFormat { path, found } => hinted(
+                format!(
+                    "{} has format {found}, but this version supports up to {JOURNAL_FORMAT}",
+                    path.display()
+                ),
+                "run a newer version of klamm",
+            ),
+            Self::NotADataDir { path } => hinted(
+                format!(
+                    "{} is not a broker data directory: it has no meta.properties",
+                    path.display()
+                ),
+                "use the path in the broker's log.dirs",
+            ),
+            Self::Kafka { path } => hinted(
+                format!(
+                    "{} looks like an Apache Kafka data directory: its meta.properties has no \
+                     klamm.format",
+                    path.display()
+                ),
+                "set log.dirs to an empty directory, and copy the topics with MirrorMaker 2",
+            ),
+            Self::CorruptIdentity { path, problem } => hinted(
+                format!("{}: {problem}", path.display()),
+                "restore meta.properties from a backup",
+            ),
+            Self::NoMetadata { path } => hinted(
+                format!("{} is missing", path.display()),
+                "restore it from a backup, or, if other brokers have all the data, empty the \
+                 whole data directory",
+            ),
+            Self::Io { path, source } => ErrorReport {
+                kind: (),
+                message: format!("cannot use {}: {source}", path.display()),
+                hint: io_hint(source).map(str::to_owned),
+            },
         }
-        io::ErrorKind::ReadOnlyFilesystem => "; hint: it is mounted read-only",
-        io::ErrorKind::StorageFull => "; hint: free some space on its volume",
-        _ => "",
+    }
+}
+
+fn io_hint(error: &io::Error) -> Option<&'static str> {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => Some(
+            "the user that runs klamm must own it; in Klamm's image, that is user 65532, and data belongs in /data",
+        ),
+        io::ErrorKind::ReadOnlyFilesystem => Some("it is mounted read-only"),
+        io::ErrorKind::StorageFull => Some("free some space on its volume"),
+        _ => None,
     }
 }
 

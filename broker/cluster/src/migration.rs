@@ -10,6 +10,7 @@ use broker_base::peer::{PeerConnector, Purpose};
 use config::BrokerConfig;
 use engine::BrokerId;
 use engine::metadata::{Image, outdated_features};
+use error_report::{ErrorReport, ToReport, hinted};
 use futures_util::future::join_all;
 use wire::{ApiVersionsRequest, ApiVersionsResponse};
 use world::World;
@@ -19,14 +20,23 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An older version runs in a cluster that has not finalized the previous release.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "a rolling upgrade is impossible: node {node} runs an older version, and the cluster has not \
-     finalized the feature levels of 0.4.0; hint: stop all nodes, and then start them with this \
-     version; or start this node with its previous version, upgrade the cluster to 0.4.0, and run \
-     `klamm cluster finalize`"
-)]
+#[error("{}", self.to_report())]
 pub struct OlderCluster {
     pub(crate) node: BrokerId,
+}
+
+impl ToReport for OlderCluster {
+    fn to_report(&self) -> ErrorReport {
+        hinted(
+            format!(
+                "a rolling upgrade is impossible: node {} runs an older version, and the cluster has \
+                 not finalized the feature levels of 0.4.0",
+                self.node
+            ),
+            "stop all nodes, and then start them with this version; or start this node with its \
+             previous version, upgrade the cluster to 0.4.0, and run `klamm cluster finalize`",
+        )
+    }
 }
 
 /// What another node's answer shows.

@@ -38,7 +38,7 @@ fn answer(
                 || is_denied(error)
                 || matches!(error, client::Error::Authentication { .. }) =>
         {
-            Err(explain(error))
+            Err(explain(error).to_string())
         }
         Some(Err(_)) | None => Ok(None),
     }

@@ -11,6 +11,7 @@ use client::mirror_source::{MirrorSource, TopicListing};
 use client::{Cluster, ClusterOptions};
 use config::Properties;
 use engine::metadata::Mirror;
+use error_report::ToReport;
 use wire::mirror::{MirrorSpec, Problem, ProblemReason};
 use world::World;
 use world::tasks::{Pool, blocking};
@@ -26,7 +27,7 @@ pub(super) struct CachedLogin {
     login: Option<Arc<Login>>,
 }
 
-pub(super) fn unavailable(cause: impl std::fmt::Display) -> Problem {
+pub(super) fn unavailable(cause: impl ToReport) -> Problem {
     Problem::new(ProblemReason::SourceUnavailable, cause)
 }
 

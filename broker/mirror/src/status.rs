@@ -96,7 +96,7 @@ impl Status {
                 offsets.start,
                 offsets.end - 1
             );
-            Problem { reason: ProblemReason::LateWrites, message }
+            Problem::new(ProblemReason::LateWrites, message)
         }));
         problems
     }
@@ -260,7 +260,7 @@ impl Status {
                     reason.name(),
                     reason.meaning()
                 );
-                problems.push(Problem { reason: ProblemReason::PartitionStopped, message });
+                problems.push(Problem::new(ProblemReason::PartitionStopped, message));
             }
         }
         problems.sort();
@@ -279,7 +279,7 @@ impl Status {
             one.reason == next.reason && is_unrelated(one) == is_unrelated(next)
         }) {
             let messages =
-                abbreviate(same_reason.iter().map(|problem| problem.message.clone()).collect());
+                abbreviate(same_reason.iter().map(|problem| problem.message.to_string()).collect());
             described.extend(messages.map(|message| MirrorProblem {
                 reason: same_reason[0].reason.name().into(),
                 is_unrelated: is_unrelated(&same_reason[0]),

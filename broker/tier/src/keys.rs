@@ -5,6 +5,7 @@ use std::time::Duration;
 use broker_base::ids::PartitionId;
 use engine::DecodeError;
 use engine::tier::{ObjectName, RemoteSegment, partition_prefix};
+use error_report::ToReport;
 use world::bucket::BucketError;
 
 /// Returns the bucket key of a partition's object.
@@ -19,10 +20,10 @@ pub(super) fn millis(time: Duration) -> i64 {
 /// Maps a decoding error to a store error: rejected if a newer version wrote the object, otherwise
 /// missing.
 pub(super) fn decode_error(name: &ObjectName, error: &DecodeError) -> BucketError {
-    let reason = format!("{name}: {error}");
+    let reason = error.to_report().context(name);
     match error {
         DecodeError::UnknownObjectVersion(_) => BucketError::Refused(reason),
-        _ => BucketError::NotFound(reason),
+        _ => BucketError::NotFound(reason.to_string()),
     }
 }
 

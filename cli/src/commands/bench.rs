@@ -67,7 +67,7 @@ pub(crate) struct BenchArgs {
 
 fn record_size(text: &str) -> Result<u64, String> {
     let sizes = loadgen::payload::HEADER_BYTES as u64..=RECORD_BYTES_MAX;
-    Some(options::size(text)?)
+    Some(options::size(text).map_err(|problem| problem.to_string())?)
         .filter(|it| sizes.contains(it))
         .ok_or_else(|| format!("expected {} bytes to 64 MiB", sizes.start()))
 }
@@ -214,7 +214,7 @@ async fn measure(admin: &Admin, args: &BenchArgs, topic: &str) -> Result<(), Fai
         stopped = signals => stopped,
         report = Box::pin(run.execute(cluster.options())) => report.map_err(|error| match error {
             loadgen::Error::Client(error) => error.into(),
-            loadgen::Error::Mismatch(_) => Failure::new(error),
+            loadgen::Error::Mismatch(_) => Failure::new(error.to_string()),
         }),
         never = show_progress => never,
     };

@@ -266,7 +266,7 @@ fn stay_fenced(
 fn config_failure(args: &BrokerArgs, error: &config::ConfigError) -> Failure {
     // The image's own file is valid, so the error is in a variable.
     match args.config.as_ref().filter(|path| !path.ends_with(crate::packaging::IMAGE_SETTINGS)) {
-        Some(path) => Failure::new(format!("{}: {error}", path.display())),
+        Some(path) => Failure::new(error).context(path.display()),
         None => Failure::new(error),
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use client::Admin;
 use client::admin::ConfigResource;
+use error_report::hinted;
 use serde::Serialize;
 use wire::DescribeTrafficResponse;
 
@@ -163,9 +164,10 @@ pub(crate) async fn run(args: &CostArgs, session: &Session) -> Result<(), Failur
     }
     let measured = measure(&session.admin()?, args.watch).await?;
     if measured.racks < 2 {
-        output::warning(
-            "the brokers are not in several racks, so no traffic between zones is seen; hint: set `rack` in the Cluster, or broker.rack",
-        );
+        output::warning(hinted(
+            "the brokers are not in several racks, so no traffic between zones is seen",
+            "set `rack` in the Cluster, or broker.rack",
+        ));
     }
     if !measured.unmeasured_brokers.is_empty() {
         output::warning(format_args!(
@@ -175,11 +177,16 @@ pub(crate) async fn run(args: &CostArgs, session: &Session) -> Result<(), Failur
     }
     let estimate = estimate(&measured, args.prices);
     if estimate.bypassing_bytes_per_second > 0.0 {
-        output::warning(format_args!(
-            "topics with klamm.replication.path=bucket replicate {}/s directly; hint: a broker that leads less than \
-             {MIN_RATE_SETTING} does so by design, `klamm doctor` reports producers with too small batches, and \
-             klamm_replication_bucket_fallback_bytes_total has the other reasons",
-            output::bytes(estimate.bypassing_bytes_per_second as i64)
+        output::warning(hinted(
+            format!(
+                "topics with klamm.replication.path=bucket replicate {}/s directly",
+                output::bytes(estimate.bypassing_bytes_per_second as i64)
+            ),
+            format!(
+                "a broker that leads less than {MIN_RATE_SETTING} does so by design, `klamm \
+                 doctor` reports producers with too small batches, and \
+                 klamm_replication_bucket_fallback_bytes_total has the other reasons"
+            ),
         ));
     }
     args.output.print(&estimate, print)

@@ -10,6 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use error_report::{ErrorReport, hinted};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -48,7 +49,7 @@ struct Request {
 #[derive(Serialize, Deserialize)]
 struct Response {
     /// The error, if the action failed.
-    error: Option<String>,
+    error: Option<ErrorReport>,
 }
 
 /// Sends a request to the `klamm up` that uses the data directory `dir`.
@@ -70,10 +71,12 @@ fn socket_path(dir: &Path) -> io::Result<PathBuf> {
     let path = dir.join(SOCKET_NAME);
     match std::os::unix::net::SocketAddr::from_pathname(&path) {
         Ok(_) => Ok(path),
-        Err(_) => Err(io::Error::other(format!(
-            "{}: path too long for a Unix socket, which allows about 100 bytes; hint: use a \
-             shorter or relative --data-dir",
-            path.display()
+        Err(_) => Err(io::Error::other(hinted(
+            format!(
+                "{}: path too long for a Unix socket, which allows about 100 bytes",
+                path.display()
+            ),
+            "use a shorter or relative --data-dir",
         ))),
     }
 }

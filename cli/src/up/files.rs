@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crds::{Key, Resource};
+use error_report::{ErrorReport, ToReport};
 
 use crate::failure::Failure;
-use crate::user_file;
+use crate::{output, user_file};
 
 /// The files of a directory that are read, as in kubectl.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
@@ -30,7 +31,7 @@ struct WatchedFile {
     /// A pipe can be read only once.
     is_exhausted: bool,
     declared: Vec<Resource>,
-    problems: Vec<String>,
+    problems: Vec<ErrorReport>,
 }
 
 /// The manifests in a directory, by name; for anything else, `path` itself.
@@ -57,11 +58,12 @@ impl Files {
     pub(crate) fn open(paths: &[PathBuf]) -> Result<Self, Failure> {
         let mut files = Self { paths: paths.to_vec(), watched: Vec::new() };
         files.poll();
-        let problems = files.problems();
-        if problems.is_empty() {
-            return Ok(files);
+        let mut problems = files.problems();
+        let Some(last) = problems.pop() else { return Ok(files) };
+        for problem in problems {
+            output::note(Failure::new(problem));
         }
-        Err(Failure::new(problems.join("\nerror: "))
+        Err(Failure::new(last)
             .or_hint("-f takes a YAML or JSON file, a directory of them, or - for standard input"))
     }
 
@@ -106,7 +108,7 @@ impl Files {
     }
 
     /// Returns the current errors of all files.
-    pub(super) fn problems(&self) -> Vec<String> {
+    pub(super) fn problems(&self) -> Vec<ErrorReport> {
         self.watched.iter().flat_map(|watched| watched.problems.clone()).collect()
     }
 }
@@ -130,7 +132,7 @@ impl WatchedFile {
         }
         let results = crds::parse(&content, &self.path.display().to_string());
         let errors = results.iter().filter_map(|result| result.as_ref().err());
-        self.problems = errors.take(MAX_PROBLEMS).map(ToString::to_string).collect();
+        self.problems = errors.take(MAX_PROBLEMS).map(ToReport::to_report).collect();
         let parsed: Vec<Resource> = results.into_iter().flatten().collect();
         let keys: BTreeSet<Key> = parsed.iter().map(Resource::key).collect();
         // An error cannot always be traced to a document, so a missing resource keeps its last declaration.

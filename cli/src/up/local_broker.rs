@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker::{RunningBroker, StartError};
 use config::Settings;
+use error_report::ErrorReport;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
@@ -23,7 +24,7 @@ pub(super) struct LocalBroker {
     settings: Settings,
     instance: Option<BrokerInstance>,
     /// The error with which the broker failed, if it did.
-    failure: Option<String>,
+    failure: Option<ErrorReport>,
 }
 
 /// A running broker and its tasks.
@@ -94,7 +95,7 @@ impl BrokerInstance {
     }
 
     /// Returns the broker's fatal error, if it has one.
-    fn failed(&self) -> Option<String> {
+    fn failed(&self) -> Option<ErrorReport> {
         self.running.failed().now_or_never()
     }
 
@@ -135,8 +136,8 @@ impl LocalBroker {
     }
 
     /// Returns the error with which the broker failed, if it did.
-    pub(super) fn failure(&self) -> Option<&str> {
-        self.failure.as_deref()
+    pub(super) fn failure(&self) -> Option<&ErrorReport> {
+        self.failure.as_ref()
     }
 
     /// Stores a restarted instance and clears the previous failure.

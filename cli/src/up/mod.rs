@@ -161,8 +161,13 @@ async fn reconcile_loop(
         // Open the socket before printing the address, because a script may send a command as soon
         // as it sees that.
         control.open(platform);
-        let problems =
-            files.problems().into_iter().chain(duplicates.clone()).chain(save_error).collect();
+        let problems = files
+            .problems()
+            .iter()
+            .map(ToString::to_string)
+            .chain(duplicates.clone())
+            .chain(save_error)
+            .collect();
         let snapshot = platform.snapshot(problems);
         console.iter_mut().for_each(|it| it.update(platform, &snapshot, world));
         view.show(&snapshot, &stats, world)?;

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::conditions::{self, READY, STALLED};
 use crds::topic::TopicReason;
 use crds::{Condition, FieldError, Key, Kind, Resource};
+use error_report::hinted;
 use serde_json::json;
 
 use crate::status_file::from_value;
@@ -215,7 +216,8 @@ fn mark_rejected(resource: &mut Resource, reason: &str, time: &str) {
             type_: type_.to_owned(),
             status: is_true.into(),
             reason: TopicReason::InvalidSpec.as_str().to_owned(),
-            message: format!("{reason}; hint: correct the file; the previous spec stays in effect"),
+            message: hinted(reason, "correct the file; the previous spec stays in effect")
+                .to_string(),
             observed_generation,
             last_transition_time: time.to_owned(),
         };

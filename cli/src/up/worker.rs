@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Duration;
 
+use error_report::{ErrorReport, hinted};
 use world::World;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -16,23 +17,23 @@ pub(super) struct Worker {
 }
 
 /// Returns the Kafka installation that `KAFKA_HOME` names, or whose scripts are on the `PATH`.
-pub(super) fn find_kafka(world: &World) -> Result<PathBuf, String> {
+pub(super) fn find_kafka(world: &World) -> Result<PathBuf, ErrorReport> {
     let has_connect = |home: &PathBuf| {
         let jars = world.disk.read_dir(&home.join("libs")).unwrap_or_default();
         jars.iter().any(|it| it.name.starts_with("connect-runtime"))
     };
     let hint = "install Java 17 or later and Apache Kafka 3.9 or later, and start `klamm up` with KAFKA_HOME set to Kafka's directory";
     if on_path(world, "java").is_none() {
-        return Err(format!("java is not on the PATH; hint: {hint}"));
+        return Err(hinted("java is not on the PATH", hint));
     }
     if let Some(home) =
         std::env::var_os("KAFKA_HOME").filter(|it| !it.is_empty()).map(PathBuf::from)
     {
         return match has_connect(&home) {
             true => Ok(home),
-            false => Err(format!(
-                "KAFKA_HOME: {} has no connect-runtime jar; hint: {hint}",
-                home.join("libs").display()
+            false => Err(hinted(
+                format!("KAFKA_HOME: {} has no connect-runtime jar", home.join("libs").display()),
+                hint,
             )),
         };
     }
@@ -42,7 +43,7 @@ pub(super) fn find_kafka(world: &World) -> Result<PathBuf, String> {
     let prefix = script.and_then(|it| Some(it.canonicalize().ok()?.parent()?.parent()?.to_owned()));
     // Homebrew keeps the distribution in `libexec`.
     let mut homes = prefix.into_iter().flat_map(|it| [it.join("libexec"), it]);
-    homes.find(has_connect).ok_or_else(|| format!("Kafka Connect is not installed; hint: {hint}"))
+    homes.find(has_connect).ok_or_else(|| hinted("Kafka Connect is not installed", hint))
 }
 
 fn on_path(world: &World, program: &str) -> Option<PathBuf> {
@@ -89,15 +90,15 @@ impl Worker {
 }
 
 /// Checks that an installation can require a login on the REST port.
-pub(super) fn check_login_extension(world: &World, home: &Path) -> Result<(), String> {
+pub(super) fn check_login_extension(world: &World, home: &Path) -> Result<(), ErrorReport> {
     let libs = home.join("libs");
     let jars =
         world.disk.read_dir(&libs).map_err(|error| format!("{}: {error}", libs.display()))?;
     if jars.iter().any(|jar| jar.name.starts_with("connect-basic-auth-extension")) {
         return Ok(());
     }
-    Err(format!(
-        "{} lacks Kafka's connect-basic-auth-extension jar; hint: add it, or set spec.restAuthentication to None",
-        libs.display()
+    Err(hinted(
+        format!("{} lacks Kafka's connect-basic-auth-extension jar", libs.display()),
+        "add it, or set spec.restAuthentication to None",
     ))
 }

@@ -1,6 +1,7 @@
 //! `POST /topics/NAME`, in version 2 of the format of Confluent's REST Proxy and Strimzi's Bridge.
 
 use client::partitioner::Partitioner;
+use error_report::ErrorReport;
 use hyper::StatusCode;
 use hyper::header::HeaderName;
 use records::codec::{Encoder, Part, SchemaChoice};
@@ -216,8 +217,12 @@ fn parse(body: &[u8], format: Format, keeps_keys_as_written: bool) -> Result<Vec
         )));
     }
     let parse_one = |(index, item)| {
-        parse_record(item, format.embedding(keeps_keys_as_written))
-            .map_err(|cause| Problem::invalid(format_args!("records[{index}]{cause}")))
+        parse_record(item, format.embedding(keeps_keys_as_written)).map_err(|cause| {
+            Problem::invalid(ErrorReport {
+                message: format!("records[{index}]{}", cause.message),
+                ..cause
+            })
+        })
     };
     items.into_iter().enumerate().map(parse_one).collect()
 }
@@ -240,11 +245,12 @@ fn check_schema_fields(body: &[u8], format: Format) -> Result<()> {
     Ok(())
 }
 
-fn parse_record(item: &[u8], embedding: Embedding) -> std::result::Result<Draft, String> {
-    let parsed = record_json::parse(item, embedding).map_err(|cause| format!(".{cause}"))?;
+fn parse_record(item: &[u8], embedding: Embedding) -> std::result::Result<Draft, ErrorReport> {
+    let parsed = record_json::parse(item, embedding)
+        .map_err(|cause| ErrorReport { message: format!(".{}", cause.message), ..cause })?;
     match parsed.unknown_field {
-        _ if !parsed.has_value => Err(" needs a value, which may be null".to_owned()),
-        Some(name) => Err(format!(".{name} is not a field of a record")),
+        _ if !parsed.has_value => Err(" needs a value, which may be null".into()),
+        Some(name) => Err(format!(".{name} is not a field of a record").into()),
         None => Ok(parsed.draft),
     }
 }

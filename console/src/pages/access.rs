@@ -344,8 +344,8 @@ pub(crate) async fn set_quota(ctx: &Context) -> Result<Outcome> {
 }
 
 pub(crate) async fn delete_quota(ctx: &Context) -> Result<Outcome> {
-    let entity: QuotaEntity =
-        serde_json::from_str(ctx.request.text("entity")).map_err(Problem::invalid)?;
+    let entity: QuotaEntity = serde_json::from_str(ctx.request.text("entity"))
+        .map_err(|error| Problem::invalid(error.to_string()))?;
     if !is_confirmed(ctx) {
         let consequence = html! { p { "This removes all limits of " strong.name { (entity_name(&entity)) } "." } };
         return Ok(ask(ctx, "Delete the quota?", &consequence, "Delete the quota", &[]));

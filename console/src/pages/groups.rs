@@ -338,8 +338,8 @@ pub(crate) async fn reset(ctx: &Context) -> Result<Outcome> {
     let (request, admin, (id, group, committed)) =
         (&ctx.request, ctx.admin(), describe(ctx).await?);
     if is_confirmed(ctx) {
-        let offsets: Vec<(String, i32, i64)> =
-            serde_json::from_str(request.text("offsets")).map_err(Problem::invalid)?;
+        let offsets: Vec<(String, i32, i64)> = serde_json::from_str(request.text("offsets"))
+            .map_err(|error| Problem::invalid(error.to_string()))?;
         pin(ctx, "a topic", &topic_ids(ctx, offsets.iter().map(|(topic, ..)| topic)).await?)?;
         let offsets = offsets
             .into_iter()

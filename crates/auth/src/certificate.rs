@@ -96,9 +96,8 @@ pub(crate) fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
 
 fn check_unencrypted(pem: &str) -> Result<(), Error> {
     if pem.contains("BEGIN ENCRYPTED") || pem.contains("4,ENCRYPTED") {
-        return Err(Error::new(
-            "the private key is encrypted; hint: decrypt it with `openssl pkey -in FILE -out key.pem`",
-        ));
+        return Err(Error::new("the private key is encrypted")
+            .hint("decrypt it with `openssl pkey -in FILE -out key.pem`"));
     }
     Ok(())
 }

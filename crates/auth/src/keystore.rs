@@ -21,10 +21,8 @@ pub(crate) fn to_pem(bytes: &[u8], store: Store<'_>) -> Result<String, Error> {
         p12_keystore::error::Error::MacError(_) => {
             Error::new(format!("{setting} is missing or is not the password of this PKCS #12 file"))
         }
-        error => Error::new(format!(
-            "cannot read the PKCS #12 file: {error}; hint: convert it with \
-             `openssl pkcs12 -in FILE -nodes -out store.pem`"
-        )),
+        error => Error::new(format!("cannot read the PKCS #12 file: {error}"))
+            .hint("convert it with `openssl pkcs12 -in FILE -nodes -out store.pem`"),
     })?;
     let Pkcs12Archive { keys, mut certs, .. } = archive;
     let mut pem = String::new();

@@ -1,5 +1,6 @@
 //! `ssl.principal.mapping.rules`: maps a certificate's subject to a user name (KIP-371).
 
+use error_report::ToReport;
 use patterns::{Captures, Java, Matcher};
 use regex_lite::Regex;
 
@@ -45,8 +46,9 @@ impl PrincipalMapping {
             })?;
             let part = |index, default| captures.get(index).map_or(default, |part| part.as_str());
             let pattern = part(1, "(?s)^.*");
-            let parsed = Java::parse(pattern)
-                .map_err(|error| Error::new(format!("invalid pattern {pattern}: {error}")))?;
+            let parsed = Java::parse(pattern).map_err(|error| {
+                Error(error.to_report()).context(format!("invalid pattern {pattern}"))
+            })?;
             rules.push(Rule {
                 pattern: parsed.matcher(),
                 replacement: part(2, "$0").to_owned(),

@@ -85,9 +85,8 @@ fn decode(bytes: &[u8], path: &str, store: Store<'_>) -> Result<String, Error> {
         }
         _ => return Ok(encoding_rs::UTF_8.decode(bytes).0.into_owned()),
     };
-    Err(Error::new(format!(
-        "the file is {format}, but only PEM and PKCS #12 are supported; hint: convert it with `{command}`"
-    )))
+    Err(Error::new(format!("the file is {format}, but only PEM and PKCS #12 are supported"))
+        .hint(format!("convert it with `{command}`")))
 }
 
 /// Restores the line breaks of PEM text that was indented, or joined into one line of a properties file.

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
+use error_report::{ToReport, hinted};
 use world::bucket::{BucketError, Condition, Object, Upload, check_part_size};
 use world::clock::LocalFuture;
 use world::sync::lock;
@@ -73,14 +74,16 @@ impl DirectoryBucket {
             self.world.clock.sleep(LOCK_RETRY_INTERVAL).await;
         }
         let lock = self.root.join(LOCK_FILE);
-        Err(BucketError::Unavailable(format!("timed out waiting for the lock {}", lock.display())))
+        Err(BucketError::Unavailable(
+            format!("timed out waiting for the lock {}", lock.display()).into(),
+        ))
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, BucketError> {
         let is_valid_segment = |part: &str| !part.is_empty() && !part.starts_with('.');
         match key.split('/').all(is_valid_segment) {
             true => Ok(self.root.join(key)),
-            false => Err(BucketError::Refused(format!("{key:?} is not a valid file name"))),
+            false => Err(BucketError::Refused(format!("{key:?} is not a valid file name").into())),
         }
     }
 
@@ -216,15 +219,14 @@ fn etag_of(bytes: &[u8]) -> String {
     format!("{:x}-{:016x}", bytes.len(), crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes))
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
 fn bucket_error(error: io::Error) -> BucketError {
     use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
     match error.kind() {
-        PermissionDenied | ReadOnlyFilesystem | NotADirectory => BucketError::Refused(format!(
-            "{error}; hint: klamm.tier.bucket must be a directory that the broker's user can \
-             write to"
+        PermissionDenied | ReadOnlyFilesystem | NotADirectory => BucketError::Refused(hinted(
+            error,
+            "klamm.tier.bucket must be a directory that the broker's user can write to",
         )),
-        _ => BucketError::Unavailable(error.to_string()),
+        _ => BucketError::Unavailable(error.to_report()),
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::BrokerConfig;
+use error_report::{ToReport, hinted};
 use world::bucket::{BucketError, Condition, PART_BYTES_MIN};
 use world::{Bucket, Rng, World};
 
@@ -37,7 +38,9 @@ pub async fn probe_at_startup(
     };
     for seconds in BACKOFF_SECONDS {
         match attempt().await {
-            Err(BucketError::Unavailable(why)) => tracing::debug!(why, "retrying the bucket probe"),
+            Err(BucketError::Unavailable(why)) => {
+                tracing::debug!(%why, "retrying the bucket probe");
+            }
             result => return result,
         }
         world.clock.sleep(Duration::from_secs(seconds)).await;
@@ -65,8 +68,8 @@ async fn probe_storage_class(bucket: &dyn Bucket, key: &str) -> Result<(), Bucke
     match read {
         Ok(_) => deleted,
         Err(error @ BucketError::Unavailable(_)) => Err(error),
-        Err(error) => Err(BucketError::Refused(format!(
-            "klamm.tier.storage.class must be a class whose objects can be read at once: {error}"
+        Err(error) => Err(BucketError::Refused(error.to_report().context(
+            "klamm.tier.storage.class must be a class whose objects can be read at once",
         ))),
     }
 }
@@ -93,11 +96,10 @@ async fn run_checks(bucket: &dyn Bucket, key: &str) -> Result<Capabilities, Buck
     let etag = bucket.put(key, content.clone(), Condition::None).await?;
     let part = bucket.get_range(key, 3..7).await?;
     if bucket.get(key).await?.bytes != content || part != content[3..7] {
-        return Err(BucketError::Refused(
-            "the bucket returned different data than was written; hint: check any proxy between \
-             the brokers and the object store"
-                .to_owned(),
-        ));
+        return Err(BucketError::Refused(hinted(
+            "the bucket returned different data than was written",
+            "check any proxy between the brokers and the object store",
+        )));
     }
     bucket.list(key, None, 1).await?;
 

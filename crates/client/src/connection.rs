@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use auth::ClientSecurity;
 use bytes::{Bytes, BytesMut};
+use error_report::{ErrorReport, ToReport, hinted};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
 use wire::{ApiKey, ApiVersionsRequest, ErrorCode, Request, Str, frame};
@@ -70,7 +71,7 @@ struct Inner {
 #[derive(Default)]
 struct Shared {
     /// The reason that the connection failed.
-    failure: RefCell<Option<String>>,
+    failure: RefCell<Option<ErrorReport>>,
     /// Whether the failure was a TLS alert.
     is_rejected: Cell<bool>,
 }
@@ -125,7 +126,7 @@ impl Connection {
         security: &ClientSecurity,
     ) -> Result<Self, Error> {
         let address = format!("{host}:{port}");
-        let unreachable = |reason: String| Error::Unreachable {
+        let unreachable = |reason: ErrorReport| Error::Unreachable {
             address: address.clone(),
             is_advertised: false,
             reason,
@@ -135,15 +136,22 @@ impl Connection {
                 .net
                 .connect(host, port)
                 .await
-                .map_err(|error| unreachable(error.to_string()))?;
+                .map_err(|error| unreachable(error.to_report()))?;
             let Some(tls) = &security.tls else { return Ok(stream) };
-            tls.connect(stream, security.server_name.as_deref().unwrap_or(host)).await.map_err(|error| match error.kind() {
-ErrorKind::InvalidData => Error::Authentication { address: address.clone(), reason: error.to_string() },
-_ => unreachable(format!("the TLS handshake was interrupted, so the listener may not use TLS: {error}")),
-})
+            tls.connect(stream, security.server_name.as_deref().unwrap_or(host)).await.map_err(
+                |error| match error.kind() {
+                    ErrorKind::InvalidData => Error::Authentication {
+                        address: address.clone(),
+                        reason: error.to_report(),
+                    },
+                    _ => unreachable(error.to_report().context(
+                        "the TLS handshake was interrupted, so the listener may not use TLS",
+                    )),
+                },
+            )
         };
         let stream = world.clock.timeout(CONNECT_TIMEOUT, connect).await.ok_or_else(|| {
-            unreachable(format!("no response within {} s", CONNECT_TIMEOUT.as_secs()))
+            unreachable(format!("no response within {} s", CONNECT_TIMEOUT.as_secs()).into())
         })??;
         let (queue, queue_rx) = mpsc::channel(QUEUE_MAX);
         let shared = Rc::new(Shared::default());
@@ -342,12 +350,12 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     }
 
     fn fail(&self, reason: String) {
-        self.inner.shared.failure.borrow_mut().get_or_insert(reason);
+        self.inner.shared.failure.borrow_mut().get_or_insert(reason.into());
     }
 
     fn disconnected(&self, api: ApiKey) -> Error {
         let failure = self.inner.shared.failure.borrow().clone();
-        let reason = failure.unwrap_or_else(|| "end of stream".to_owned());
+        let reason = failure.unwrap_or_else(|| "end of stream".into());
         let address = self.inner.address.clone();
         Error::Disconnected { address, is_private: api.is_private(), reason }
     }
@@ -390,7 +398,7 @@ async fn run_io(
     write: impl AsyncWrite + Unpin,
     queue_rx: mpsc::Receiver<Outgoing>,
     shared: &Shared,
-) -> String {
+) -> ErrorReport {
     let in_flight = InFlight::default();
     let outcome = tokio::select! {
         biased;
@@ -398,11 +406,11 @@ async fn run_io(
         outcome = write_requests(write, queue_rx, &in_flight) => outcome,
     };
     match outcome {
-        Ok(()) => "closed by the client".to_owned(),
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => "end of stream".to_owned(),
+        Ok(()) => "closed by the client".into(),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => "end of stream".into(),
         Err(error) => {
             shared.is_rejected.set(error.kind() == ErrorKind::InvalidData);
-            error.to_string()
+            error.to_report()
         }
     }
 }
@@ -441,8 +449,11 @@ async fn read_responses(read: impl AsyncRead + Unpin, in_flight: &InFlight) -> s
         let mut prefix = [0; frame::LENGTH_BYTES];
         read.read_exact(&mut prefix).await?;
         if prefix.starts_with(&TLS_ALERT) {
-            let reason = "the listener uses TLS; hint: connect with --tls or --tls-ca, or with \
-                          a profile or --command-config that enables TLS";
+            let reason = hinted(
+                "the listener uses TLS",
+                "connect with --tls or --tls-ca, or with a profile or --command-config that \
+                 enables TLS",
+            );
             return Err(std::io::Error::new(ErrorKind::InvalidData, reason));
         }
         let length = frame::length(&prefix, RESPONSE_BYTES_MAX).map_err(std::io::Error::other)?;

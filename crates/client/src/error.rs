@@ -3,45 +3,41 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport, hinted};
 use wire::{ApiKey, DecodeError, EncodeError, ErrorCode};
 
 /// The reason that a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum Error {
     /// A bootstrap address is not `host:port`.
-    #[error("{0:?} is not host:port")]
     BadAddress(String),
     /// The client could not connect.
-    #[error("cannot connect to {address}: {reason}")]
     Unreachable {
         /// The broker's `host:port`.
         address: String,
         /// Whether the address is from the cluster's metadata, and not a bootstrap server.
         is_advertised: bool,
         /// The network error.
-        reason: String,
+        reason: ErrorReport,
     },
     /// TLS or SASL authentication of either side failed.
-    #[error("cannot authenticate with {address}: {reason}")]
     Authentication {
         /// The broker's `host:port`.
         address: String,
         /// The cause.
-        reason: String,
+        reason: ErrorReport,
     },
     /// The connection closed before the response arrived.
-    #[error("{address} closed the connection: {reason}")]
     Disconnected {
         /// The broker's `host:port`.
         address: String,
         /// Whether the request used a private Klamm API, which only internal listeners serve.
         is_private: bool,
         /// The network error.
-        reason: String,
+        reason: ErrorReport,
     },
     /// No response arrived within the timeout.
-    #[error("{address} did not respond to {api} within {} ms", after.as_millis())]
     TimedOut {
         /// The broker's `host:port`.
         address: String,
@@ -51,7 +47,6 @@ pub enum Error {
         after: Duration,
     },
     /// The response cannot be decoded.
-    #[error("{address} sent a malformed {api} response: {source}")]
     MalformedResponse {
         /// The broker's `host:port`.
         address: String,
@@ -61,7 +56,6 @@ pub enum Error {
         source: DecodeError,
     },
     /// The request cannot be encoded in the version that the broker supports.
-    #[error("cannot encode the {api} request: {source}")]
     EncodeRequest {
         /// The request's API.
         api: ApiKey,
@@ -69,7 +63,6 @@ pub enum Error {
         source: EncodeError,
     },
     /// The broker supports no version of the API that the client supports.
-    #[error("{address} does not support {api}{}", format_versions(client_versions, broker_versions.as_ref()))]
     Unsupported {
         /// The broker's `host:port`.
         address: String,
@@ -81,16 +74,14 @@ pub enum Error {
         broker_versions: Option<RangeInclusive<i16>>,
     },
     /// The broker returned an error code.
-    #[error("{context}: {}", format_broker_error(*code, message.as_deref()))]
     Refused {
         /// The subject of the request, such as a topic, partition or group.
         context: String,
         code: ErrorCode,
         /// The broker's error message, if any.
-        message: Option<String>,
+        message: Option<ErrorReport>,
     },
     /// A record batch is corrupt.
-    #[error("{partition}: a batch at offset {offset} cannot be read: {reason}")]
     CorruptBatch {
         /// The partition, as `topic-partition`.
         partition: String,
@@ -100,15 +91,55 @@ pub enum Error {
         reason: String,
     },
     /// The producer did not deliver a record within its `delivery_timeout`, or was dropped first.
-    #[error("{partition}: not delivered within {} ms: {last_error}", after.as_millis())]
     NotDelivered {
         /// The partition, as `topic-partition`.
         partition: String,
         /// How long delivery was attempted.
         after: Duration,
         /// The most recent error.
-        last_error: String,
+        last_error: ErrorReport,
     },
+}
+
+impl ToReport for Error {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::BadAddress(address) => format!("{address:?} is not host:port").into(),
+            Self::Unreachable { address, reason, .. } => {
+                reason.clone().context(format_args!("cannot connect to {address}"))
+            }
+            Self::Authentication { address, reason } => {
+                reason.clone().context(format_args!("cannot authenticate with {address}"))
+            }
+            Self::Disconnected { address, reason, .. } => {
+                reason.clone().context(format_args!("{address} closed the connection"))
+            }
+            Self::TimedOut { address, api, after } => {
+                format!("{address} did not respond to {api} within {} ms", after.as_millis()).into()
+            }
+            Self::MalformedResponse { address, api, source } => {
+                format!("{address} sent a malformed {api} response: {source}").into()
+            }
+            Self::EncodeRequest { api, source } => {
+                format!("cannot encode the {api} request: {source}").into()
+            }
+            Self::Unsupported { address, api, client_versions, broker_versions } => format!(
+                "{address} does not support {api}{}",
+                format_versions(client_versions, broker_versions.as_ref())
+            )
+            .into(),
+            Self::Refused { context, code, message } => {
+                let report = message.clone().unwrap_or_else(|| code.text().into());
+                report.with_detail(code.name()).context(context)
+            }
+            Self::CorruptBatch { partition, offset, reason } => {
+                format!("{partition}: a batch at offset {offset} cannot be read: {reason}").into()
+            }
+            Self::NotDelivered { partition, after, last_error } => last_error.clone().context(
+                format_args!("{partition}: not delivered within {} ms", after.as_millis()),
+            ),
+        }
+    }
 }
 
 fn format_versions(
@@ -127,14 +158,9 @@ fn format_versions(
     }
 }
 
-fn format_broker_error(code: ErrorCode, message: Option<&str>) -> String {
-    let message = message.map(str::trim).filter(|message| !message.is_empty());
-    ErrorReport::parse(message.unwrap_or(code.text())).with_detail(code.name()).to_string()
-}
-
 impl Error {
     /// Converts a non-zero error code from a response into an error.
-    pub(crate) fn check(
+    pub fn check(
         number: i16,
         context: impl FnOnce() -> String,
         message: Option<&wire::Str>,
@@ -142,12 +168,13 @@ impl Error {
         if number == 0 {
             return Ok(());
         }
-        let message = message.map(ToString::to_string);
+        let message = message.map(|text| text.trim()).filter(|text| !text.is_empty());
+        let message = message.map(ErrorReport::from_wire);
         let (code, message) = match ErrorCode::from_number(number) {
             Some(code) => (code, message),
             None => (
                 ErrorCode::UnknownServerError,
-                Some(message.unwrap_or_else(|| format!("unknown error code {number}"))),
+                Some(message.unwrap_or_else(|| format!("unknown error code {number}").into())),
             ),
         };
         Err(Self::Refused { context: context(), code, message })
@@ -191,16 +218,14 @@ impl Error {
     }
 
     /// Describes the last error of a delivery. A wrong advertised address keeps its hint, because waiting does not help.
-    pub(crate) fn as_cause_of_timeout(&self) -> String {
+    pub(crate) fn as_cause_of_timeout(&self) -> ErrorReport {
         match (self, self.hint()) {
-            (Self::Unreachable { is_advertised: true, .. }, Some(hint)) => {
-                ErrorReport::new((), self).with_hint(hint).into()
-            }
-            _ => self.to_string(),
+            (Self::Unreachable { is_advertised: true, .. }, Some(hint)) => hinted(self, hint),
+            _ => self.to_report(),
         }
     }
 
-    /// Returns advice for the user on how to resolve the error.
+    /// Returns advice for a user of the command line, for an error whose report has no hint.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::BadAddress(_) => {
@@ -224,11 +249,7 @@ impl Error {
             Self::Disconnected { .. } => Some(
                 "check that this is a Kafka listener and whether it needs TLS or SASL, and see the server's log",
             ),
-            Self::NotDelivered { last_error, .. }
-                if ErrorReport::parse(last_error).hint.is_some() =>
-            {
-                None
-            }
+            Self::NotDelivered { last_error, .. } if last_error.hint.is_some() => None,
             Self::NotDelivered { .. } => Some("run `klamm doctor` to find the cause"),
             Self::TimedOut { .. } => {
                 Some("the broker may be overloaded or still starting; see its log")

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use auth::tls::{Tls, TlsOptions};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport};
 use serde_json::Value;
 use world::World;
 
@@ -24,13 +24,21 @@ const SPACING_MAX: Duration = Duration::from_millis(500);
 
 /// Why a registry cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum SetupError {
     /// The URL cannot be used.
-    #[error("expected an http: or https: URL without credentials")]
     InvalidUrl,
     /// The CAs cannot be read.
-    #[error(transparent)]
     Trust(#[from] auth::Error),
+}
+
+impl ToReport for SetupError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::InvalidUrl => "expected an http: or https: URL without credentials".into(),
+            Self::Trust(error) => error.to_report(),
+        }
+    }
 }
 
 /// A registry with Confluent's REST API.
@@ -98,19 +106,19 @@ impl RemoteRegistry {
         world: World,
         url: &str,
         properties: &BTreeMap<String, String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorReport> {
         const FILE: &str = "schema.registry.ssl.truststore.location";
         const TEXT: &str = "schema.registry.ssl.truststore.certificates";
         let get = |key: &str| properties.get(key).cloned();
         let user_info = get("basic.auth.user.info");
         if user_info.is_some() && get("schema.registry.url").as_deref() != Some(url) {
             return Err(
-                "the credentials file does not have the mirror's schema.registry.url".to_owned()
+                "the credentials file does not have the mirror's schema.registry.url".into()
             );
         }
         let file = get(FILE).map(|path| auth::Source::File(FILE, path));
         let trust = file.or(get(TEXT).map(|text| auth::Source::Inline(TEXT, text)));
-        Self::new(world, url, user_info.as_deref(), trust).map_err(|error| error.to_string())
+        Self::new(world, url, user_info.as_deref(), trust).map_err(|error| error.to_report())
     }
 
     /// Returns the response to a GET request, or `null` for status 404.
@@ -119,10 +127,7 @@ impl RemoteRegistry {
     /// If an attempt gets no response within 30 seconds, or the last one has another status, which is then the kind.
     pub async fn get(&self, target: &str) -> Result<Value, ErrorReport<Option<u16>>> {
         let failed = |cause: &dyn std::fmt::Display| {
-            ErrorReport::parse_as(
-                None,
-                format!("cannot read {target} from {}: {cause}", self.authority),
-            )
+            ErrorReport::new(None, format!("cannot read {target} from {}: {cause}", self.authority))
         };
         let clock = &self.world.clock;
         let mut attempt = 0;

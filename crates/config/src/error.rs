@@ -1,14 +1,15 @@
 //! Configuration errors, with hints on how to fix them.
 
+use error_report::{ErrorReport, ToReport, hinted};
 use strsim::levenshtein as edits;
 
 use crate::settings::Scope;
 
 /// The reason that a setting is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum ConfigError {
     /// The key is unknown.
-    #[error("unknown {resource} setting: {key}{}", hint(nearest.as_deref()))]
     Unknown {
         /// The resource type, such as `topic`, `broker` or `group`.
         resource: &'static str,
@@ -18,7 +19,6 @@ pub enum ConfigError {
         nearest: Option<String>,
     },
     /// The value has the wrong type or is out of range.
-    #[error("invalid value for {key}: {value:?}, expected {expected}")]
     Invalid {
         key: String,
         /// The value as written; `[hidden]` for a password.
@@ -27,7 +27,6 @@ pub enum ConfigError {
         expected: String,
     },
     /// The value enables a feature that this version does not support.
-    #[error("{key} cannot be set to {value:?} in this version; hint: {hint}")]
     Refused {
         key: String,
         /// The value as written; `[hidden]` for a password.
@@ -36,21 +35,18 @@ pub enum ConfigError {
         hint: String,
     },
     /// The key belongs to a feature that this version does not support.
-    #[error("{key} is not supported; hint: {hint}")]
     Unsupported {
         key: String,
         /// How to fix the error.
         hint: String,
     },
     /// The key cannot be changed while brokers run. Some programs look for Kafka's wording.
-    #[error("Cannot update these configs dynamically: {key}; hint: {}", read_only_hint(*scope))]
     ReadOnly {
         key: String,
         /// The dynamic layer that the request tried to change.
         scope: Scope,
     },
     /// Two settings conflict.
-    #[error("{key} = {value} conflicts with {other}; hint: {hint}")]
     Conflict {
         key: String,
         /// The key's value.
@@ -61,27 +57,55 @@ pub enum ConfigError {
         hint: String,
     },
     /// The node is meant to join other controllers, but has no list of voters.
-    #[error(
-        "controller.quorum.bootstrap.servers = {servers} names another node, and without \
-         controller.quorum.voters this node would form a separate cluster; hint: list the \
-         controllers in controller.quorum.voters as id@host:port, and set the same \
-         klamm.cluster.id on every node"
-    )]
     UnknownVoters {
         /// The value of `controller.quorum.bootstrap.servers`.
         servers: String,
     },
     /// Security settings are incomplete or contradict each other.
-    #[error("{0}")]
-    Security(String),
+    Security(ErrorReport),
     /// A line, environment variable or argument cannot be parsed as a setting.
-    #[error("{location}: {problem}")]
     Syntax {
         /// The location of the error, such as `line 3` or `--set`.
         location: String,
         /// A description of the problem.
-        problem: String,
+        problem: ErrorReport,
     },
+}
+
+impl ToReport for ConfigError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Unknown { resource, key, nearest } => ErrorReport {
+                kind: (),
+                message: format!("unknown {resource} setting: {key}"),
+                hint: nearest.as_ref().map(|key| format!("did you mean {key}?")),
+            },
+            Self::Invalid { key, value, expected } => {
+                format!("invalid value for {key}: {value:?}, expected {expected}").into()
+            }
+            Self::Refused { key, value, hint } => {
+                hinted(format!("{key} cannot be set to {value:?} in this version"), hint)
+            }
+            Self::Unsupported { key, hint } => hinted(format!("{key} is not supported"), hint),
+            Self::ReadOnly { key, scope } => hinted(
+                format!("Cannot update these configs dynamically: {key}"),
+                read_only_hint(*scope),
+            ),
+            Self::Conflict { key, value, other, hint } => {
+                hinted(format!("{key} = {value} conflicts with {other}"), hint)
+            }
+            Self::UnknownVoters { servers } => hinted(
+                format!(
+                    "controller.quorum.bootstrap.servers = {servers} names another node, and \
+                     without controller.quorum.voters this node would form a separate cluster"
+                ),
+                "list the controllers in controller.quorum.voters as id@host:port, and set the \
+                 same klamm.cluster.id on every node",
+            ),
+            Self::Security(error) => error.to_report(),
+            Self::Syntax { location, problem } => problem.clone().context(location),
+        }
+    }
 }
 
 impl ConfigError {
@@ -104,10 +128,6 @@ fn read_only_hint(scope: Scope) -> &'static str {
         Scope::AllBrokers => "it is a per-broker setting, or is only read at startup",
         Scope::OneBroker => "it is only read at startup; set it in the --config file",
     }
-}
-
-fn hint(nearest: Option<&str>) -> String {
-    nearest.map(|key| format!("; hint: did you mean {key}?")).unwrap_or_default()
 }
 
 /// Longer keys get no suggestion. Every known key is less than half this long.

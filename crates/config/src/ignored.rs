@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use error_report::hinted;
+
 use crate::rows::broker;
 use crate::setting::Effect;
 use crate::{Setting, Settings};
@@ -78,17 +80,27 @@ impl Settings {
             && COLD_CLASSES.contains(&class)
             && !self.static_layer.contains_key("klamm.tier.verify.interval.ms")
         {
-            messages.push(format!(
-                "verification reads every segment monthly, which can cost as much as the storage \
-                 class {class} saves, or more; hint: raise klamm.tier.verify.interval.ms"
-            ));
+            messages.push(
+                hinted(
+                    format!(
+                        "verification reads every segment monthly, which can cost as much as the \
+                     storage class {class} saves, or more"
+                    ),
+                    "raise klamm.tier.verify.interval.ms",
+                )
+                .to_string(),
+            );
         }
         let fallback = "klamm.replication.bucket.producer.fallback.enable";
         if broker.replication_bucket_min_rate == 0 && !self.static_layer.contains_key(fallback) {
-            messages.push(format!(
-                "despite klamm.replication.bucket.min.bytes.per.second=0, partitions replicate directly while the \
-                 bucket holds back a producer; hint: set {fallback} to false to prevent that, or to true"
-            ));
+            messages.push(
+                hinted(
+                    "despite klamm.replication.bucket.min.bytes.per.second=0, partitions replicate \
+                 directly while the bucket holds back a producer",
+                    format!("set {fallback} to false to prevent that, or to true"),
+                )
+                .to_string(),
+            );
         }
         for (key, value) in &self.static_layer {
             if ['"', '\'']

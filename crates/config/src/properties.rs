@@ -35,7 +35,7 @@ pub fn parse(text: &str) -> Result<Properties, ConfigError> {
         }
         let (key, value) = parse_entry(&logical_line).map_err(|problem| ConfigError::Syntax {
             location: format!("line {}", index + 1),
-            problem,
+            problem: problem.into(),
         })?;
         properties.insert(key, value);
     }

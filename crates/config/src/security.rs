@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use error_report::{ErrorReport, hinted};
+
 use crate::rows::broker::conflict;
 use crate::rows::security::{MECHANISMS, split_listener_key};
 use crate::value::list;
@@ -97,8 +99,9 @@ impl ListenerSecurity {
             ),
         ] {
             if file.is_some() && text.is_some() {
-                return security_error(format!(
-                    "listener {name} has both {names}; hint: remove one"
+                return security_error(hinted(
+                    format!("listener {name} has both {names}"),
+                    "remove one",
                 ));
             }
         }
@@ -300,8 +303,9 @@ impl Settings {
             "sasl" if !named.iter().any(|it| it.sasl) => "SASL_SSL or SASL_PLAINTEXT",
             _ => return Ok(()),
         };
-        security_error(format!(
-            "{key} needs a listener that uses {protocols}; hint: see listener.security.protocol.map"
+        security_error(hinted(
+            format!("{key} needs a listener that uses {protocols}"),
+            "see listener.security.protocol.map",
         ))
     }
 }
@@ -312,8 +316,8 @@ fn same_name(left: &str, right: &str) -> bool {
     left.bytes().map(fold).eq(right.bytes().map(fold))
 }
 
-fn security_error(problem: String) -> Result<(), ConfigError> {
-    Err(ConfigError::Security(problem))
+fn security_error(problem: impl Into<ErrorReport>) -> Result<(), ConfigError> {
+    Err(ConfigError::Security(problem.into()))
 }
 
 #[cfg(test)]

@@ -11,6 +11,8 @@
 
 use std::collections::BTreeMap;
 
+use error_report::hinted;
+
 use crate::error::ConfigError;
 use crate::rows::broker;
 use crate::{Properties, properties};
@@ -60,19 +62,20 @@ pub fn merge_with_kafka(
     for argument in set {
         let (key, value) = argument.split_once('=').ok_or_else(|| ConfigError::Syntax {
             location: "--set".to_owned(),
-            problem: format!("expected key=value, found {argument:?}"),
+            problem: format!("expected key=value, found {argument:?}").into(),
         })?;
         merged.insert(key.trim().to_owned(), value.to_owned());
     }
     for (key, value) in &mut merged {
         let invalid = |problem| ConfigError::Syntax { location: key.clone(), problem };
         if let Some(provider) = unsupported_provider(value) {
-            return Err(invalid(format!(
-                "the config provider {provider:?} is not supported; hint: put the value in an \
-                 environment variable, and write ${{env:NAME}}"
+            return Err(invalid(hinted(
+                format!("the config provider {provider:?} is not supported"),
+                "put the value in an environment variable, and write ${env:NAME}",
             )));
         }
-        *value = expand_variables(value, &environment).map_err(invalid)?;
+        *value =
+            expand_variables(value, &environment).map_err(|problem| invalid(problem.into()))?;
     }
     Ok(merged)
 }

@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use error_report::{ErrorReport, ToReport};
+
 use crate::Properties;
 use crate::error::ConfigError;
 use crate::settings::Settings;
 
 /// Returns the errors in a broker's configuration file, by key. An error that involves several
 /// settings has the empty key.
-pub fn broker_config_errors(file: &Properties) -> BTreeMap<String, String> {
+pub fn broker_config_errors(file: &Properties) -> BTreeMap<String, ErrorReport> {
     collect_errors(file, |subset| Settings::resolve(subset.clone()).map(|_| ()))
 }
 
 impl Settings {
     /// Returns the errors in a topic's overrides, in the same form as [`broker_config_errors`].
-    pub fn topic_config_errors(&self, overrides: &Properties) -> BTreeMap<String, String> {
+    pub fn topic_config_errors(&self, overrides: &Properties) -> BTreeMap<String, ErrorReport> {
         collect_errors(overrides, |subset| self.validate_topic(subset))
     }
 }
@@ -22,7 +24,7 @@ impl Settings {
 fn collect_errors(
     config: &Properties,
     check: impl Fn(&Properties) -> Result<(), ConfigError>,
-) -> BTreeMap<String, String> {
+) -> BTreeMap<String, ErrorReport> {
     let per_key = config.iter().filter_map(|(key, value)| {
         match check(&Properties::from([(key.clone(), value.clone())])) {
             // Another setting may resolve these errors, so they are checked on the whole set.
@@ -32,14 +34,14 @@ fn collect_errors(
                 | ConfigError::UnknownVoters { .. }
                 | ConfigError::Security(_),
             ) => None,
-            Err(error) => Some((key.clone(), error.to_string())),
+            Err(error) => Some((key.clone(), error.to_report())),
         }
     });
-    let mut errors: BTreeMap<String, String> = per_key.collect();
+    let mut errors: BTreeMap<String, ErrorReport> = per_key.collect();
     if errors.is_empty()
         && let Err(error) = check(config)
     {
-        errors.insert(String::new(), error.to_string());
+        errors.insert(String::new(), error.to_report());
     }
     errors
 }
@@ -63,7 +65,7 @@ mod tests {
         ]);
         let errors = settings.topic_config_errors(&overrides);
         assert_eq!(errors.keys().collect::<Vec<_>>(), ["retension.ms", "segment.bytes"]);
-        assert!(errors["retension.ms"].ends_with("hint: did you mean retention.ms?"));
+        assert_eq!(errors["retension.ms"].hint.as_deref(), Some("did you mean retention.ms?"));
         assert!(settings.topic_config_errors(&properties(&[("retention.ms", "5")])).is_empty());
     }
 

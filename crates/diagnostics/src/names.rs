@@ -3,10 +3,10 @@
 //! Brokers take them as Kafka does. The command line and the console refuse them, and `klamm doctor`
 //! reports those that exist.
 
-use std::fmt;
 use std::net::IpAddr;
 
 use crds::invisible::{has_invisible, is_invisible};
+use error_report::{ErrorReport, ToReport, hinted};
 use wire::acl::{Acl, Operation, PatternType, ResourceType};
 
 /// Why a name or an ACL is probably not what its author meant.
@@ -18,9 +18,9 @@ pub struct Mistake {
     pub hint: String,
 }
 
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; hint: {}", self.problem, self.hint)
+impl ToReport for Mistake {
+    fn to_report(&self) -> ErrorReport {
+        hinted(&self.problem, &self.hint)
     }
 }
 

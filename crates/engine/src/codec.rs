@@ -15,32 +15,51 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use error_report::{ErrorReport, ToReport, hinted};
+
 use crate::ids::{BrokerId, LeaderEpoch};
 
 /// The reason a metadata record, a manifest or a chunk cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum DecodeError {
     /// A newer build wrote the record.
-    #[error(
-        "unknown metadata record: kind {kind} version {version}; hint: it was written by a newer \
-         version of klamm; upgrade this node"
-    )]
-    UnknownRecord { kind: u8, version: u8 },
+    UnknownRecord {
+        kind: u8,
+        version: u8,
+    },
     /// A newer build wrote the manifest or chunk.
-    #[error(
-        "unsupported object version {0}, expected 1; hint: it was written by a newer version of \
-         klamm; upgrade this node"
-    )]
     UnknownObjectVersion(i16),
     /// The manifest or chunk is corrupt, or is not the referenced one.
-    #[error("the object does not match its checksum")]
     Checksum,
-    #[error("the data is truncated in field {field}")]
-    Truncated { field: &'static str },
-    #[error("{0} unexpected bytes after the last field")]
+    Truncated {
+        field: &'static str,
+    },
     TrailingBytes(usize),
-    #[error("invalid value in field {field}")]
-    Invalid { field: &'static str },
+    Invalid {
+        field: &'static str,
+    },
+}
+
+impl ToReport for DecodeError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::UnknownRecord { kind, version } => hinted(
+                format!("unknown metadata record: kind {kind} version {version}"),
+                "it was written by a newer version of klamm; upgrade this node",
+            ),
+            Self::UnknownObjectVersion(version) => hinted(
+                format!("unsupported object version {version}, expected 1"),
+                "it was written by a newer version of klamm; upgrade this node",
+            ),
+            Self::Checksum => "the object does not match its checksum".into(),
+            Self::Truncated { field } => format!("the data is truncated in field {field}").into(),
+            Self::TrailingBytes(count) => {
+                format!("{count} unexpected bytes after the last field").into()
+            }
+            Self::Invalid { field } => format!("invalid value in field {field}").into(),
+        }
+    }
 }
 
 pub(crate) type Result<T> = std::result::Result<T, DecodeError>;

@@ -8,7 +8,7 @@ use client::connection::Connection;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
-use wire::{ErrorCode, ProduceRequest, Records};
+use wire::{ProduceRequest, Records};
 
 use crate::payload::{Stamp, Template};
 use crate::{Error, Ledger, Plan, Run};
@@ -115,15 +115,8 @@ impl Lane<'_> {
             .flat_map(|it| &it.partition_responses)
             .find(|it| it.error_code != 0)
         {
-            let code =
-                ErrorCode::from_number(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            let message = result.error_message.as_ref().map(ToString::to_string);
-            return Err(client::Error::Refused {
-                context: format!("{}-{}", plan.topic, result.index),
-                code,
-                message,
-            }
-            .into());
+            let partition = || format!("{}-{}", plan.topic, result.index);
+            client::Error::check(result.error_code, partition, result.error_message.as_ref())?;
         }
         self.ledger.acknowledged.set(self.ledger.acknowledged.get() + records);
         acknowledged.set(acknowledged.get() + records);

@@ -13,6 +13,8 @@ mod replace;
 mod syntax;
 mod translate;
 
+use error_report::{ErrorReport, ToReport};
+
 pub use self::backtrack::Captures;
 use self::parse::Dialect;
 pub use self::program::Matcher;
@@ -21,16 +23,24 @@ use self::translate::Target;
 
 /// An error in parsing or matching a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum Error {
     /// The pattern is invalid. The dialect's own implementation rejects it too.
-    #[error("{0}")]
-    Invalid(String),
+    Invalid(ErrorReport),
     /// The pattern uses this unsupported feature, or exceeds this limit.
-    #[error("{0} is not supported")]
     Unsupported(String),
     /// Matching exceeded its step or stack limit.
-    #[error("matching takes too many steps")]
     TooComplex,
+}
+
+impl ToReport for Error {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Invalid(error) => error.to_report(),
+            Self::Unsupported(feature) => format!("{feature} is not supported").into(),
+            Self::TooComplex => "matching takes too many steps".into(),
+        }
+    }
 }
 
 type Result<T> = std::result::Result<T, Error>;

@@ -18,7 +18,7 @@ impl Matcher {
     }
 
     fn expand(&self, replacement: &str, text: &str, captures: &Captures) -> Result<String> {
-        let invalid = |cause: &str| Error::Invalid(format!("the replacement {cause}"));
+        let invalid = |cause: &str| Error::Invalid(format!("the replacement {cause}").into());
         let (mut out, mut rest) = (String::new(), replacement.chars());
         while let Some(character) = rest.next() {
             match character {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use client::admin::schemas::RegistryErrorKind::{SchemaNotFound, SubjectNotFound};
 use client::admin::schemas::{RegistryError, escape};
 use client::{Admin, ConsumedRecord, ProducerRecord};
+use error_report::ToReport;
 use schemas::Schema;
 use schemas::framing::{self, KEY_HEADER, Payload, SchemaId, VALUE_HEADER};
 use serde_json::Value;
@@ -244,7 +245,10 @@ impl Encoder {
             Framing::None => schema.encode_unframed(message, json).map(Bytes::from),
         };
         encoded.map_err(|error| {
-            Error::new(ProblemKind::Invalid, format!("cannot encode the {}: {error}", part.name()))
+            Error::new(
+                ProblemKind::Invalid,
+                error.to_report().context(format_args!("cannot encode the {}", part.name())),
+            )
         })
     }
 
@@ -302,7 +306,7 @@ pub(crate) async fn belonging(
 
 fn id_in(response: &Value) -> Result<i32, Error> {
     serde_json::from_value(response["id"].clone())
-        .map_err(|error| Error::new(ProblemKind::Unreadable, error))
+        .map_err(|error| Error::new(ProblemKind::Unreadable, error.to_string()))
 }
 
 /// Looks first, which needs no right to register.
@@ -374,7 +378,7 @@ impl Decoder {
                 Ok((json, message)) => Decoded::Json { json, message },
                 Err(error) => Decoded::Failed(error),
             },
-            Err(reason) => Decoded::Failed(schemas::Error::new(format_args!("{reason}"))),
+            Err(reason) => Decoded::Failed(reason.to_report().into()),
         })
     }
 
@@ -502,7 +506,7 @@ async fn load(admin: &Admin, response: &Value) -> Result<Schema, Error> {
     let dependencies: Vec<_> =
         referenced.iter().map(|(name, it)| (name.as_str(), text(&it["schema"]))).collect();
     let format = serde_json::from_value(response["schemaType"].clone())
-        .map_err(|error| Error::new(ProblemKind::Unreadable, error))?;
+        .map_err(|error| Error::new(ProblemKind::Unreadable, error.to_string()))?;
     Schema::parse(format, text(&response["schema"]), &dependencies)
         .map_err(|error| Error::new(ProblemKind::Unreadable, error))
 }

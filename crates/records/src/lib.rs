@@ -19,7 +19,7 @@ pub mod writer;
 use std::fmt::Display;
 
 use client::admin::schemas::RegistryError;
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport};
 use wire::ErrorCode;
 
 /// The reason why an operation failed.
@@ -58,6 +58,16 @@ pub enum ProblemKind {
     Unavailable,
 }
 
+impl ToReport for Error {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Client(error) => error.to_report(),
+            Self::Registry(error) => error.to_report(),
+            Self::Found(problem) => problem.to_report(),
+        }
+    }
+}
+
 impl Error {
     /// Whether the brokers were unavailable, so that another attempt may succeed.
     pub fn is_retriable(&self) -> bool {
@@ -86,24 +96,18 @@ impl Error {
         }
     }
 
-    /// The text without its hint.
-    fn message(&self) -> String {
-        ErrorReport::parse(self).message
+    fn new(kind: ProblemKind, cause: impl ToReport) -> Self {
+        Problem::new(kind, cause).into()
     }
 
-    /// The cause may be another crate's error, whose hint is a part of its text.
-    fn new(kind: ProblemKind, cause: impl Display) -> Self {
-        Problem::parse_as(kind, cause).into()
-    }
-
-    fn with_hint(kind: ProblemKind, cause: impl Display, hint: impl Display) -> Self {
-        Problem::parse_as(kind, cause).and_hint(hint).into()
+    fn with_hint(kind: ProblemKind, cause: impl ToReport, hint: impl Display) -> Self {
+        Problem::new(kind, cause).and_hint(hint).into()
     }
 }
 
 /// Returns the problem of an input that cannot be parsed.
-fn invalid(cause: impl Display) -> Problem {
-    Problem::parse_as(ProblemKind::Invalid, cause)
+fn invalid(cause: impl ToReport) -> Problem {
+    Problem::new(ProblemKind::Invalid, cause)
 }
 
 /// Reads what Kafka's serializers for `Integer` and `Long` write, unless it could be text.

@@ -74,7 +74,7 @@ pub fn parse_setting(key: &str, text: &str) -> Result<String, Problem> {
         Some("bytes") if has_unit => size(text).map(|it| it.to_string()),
         _ => Ok(text.to_owned()),
     };
-    converted.map_err(|cause| invalid(format!("{key}: {cause}")))
+    converted.map_err(|cause| cause.context(key))
 }
 
 #[cfg(test)]

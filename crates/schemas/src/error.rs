@@ -2,23 +2,35 @@
 
 use std::fmt;
 
+use error_report::{ErrorReport, ToReport};
+
 const TEXT_BYTES_MAX: usize = 512;
 
 /// Why a schema or a payload is invalid, or two schemas are incompatible.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub struct Error(Box<Details>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Details {
     path: String,
     reason: String,
+    hint: Option<String>,
 }
 
 impl Error {
     /// An error that concerns no particular field. Long text is shortened.
     #[cold]
     pub fn new(reason: impl fmt::Display) -> Self {
-        Self(Box::new(Details { path: String::new(), reason: shorten(&reason.to_string()) }))
+        let reason = shorten(&reason.to_string());
+        Self(Box::new(Details { path: String::new(), reason, hint: None }))
+    }
+
+    /// Says what to do about it.
+    #[cold]
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
+        self.0.hint = Some(hint.into());
+        self
     }
 
     /// Prepends a field name to the path.
@@ -37,16 +49,21 @@ impl Error {
     }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.0.path.is_empty() {
-            write!(f, "field {}: ", self.0.path)?;
-        }
-        f.write_str(&self.0.reason)
+impl From<ErrorReport> for Error {
+    fn from(report: ErrorReport) -> Self {
+        let mut error = Self::new(report.message);
+        error.0.hint = report.hint;
+        error
     }
 }
 
-impl std::error::Error for Error {}
+impl ToReport for Error {
+    fn to_report(&self) -> ErrorReport {
+        let Details { path, reason, hint } = &*self.0;
+        let report = ErrorReport { kind: (), message: reason.clone(), hint: hint.clone() };
+        if path.is_empty() { report } else { report.context(format_args!("field {path}")) }
+    }
+}
 
 /// Makes text from a client fit on one line of a log or terminal.
 fn shorten(text: &str) -> String {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use engine::log::{AdmitError, SequenceError};
 use engine::{Offset, TopicId};
+use error_report::{ErrorReport, ToReport, hinted};
 
 use crate::segment::name;
 
@@ -38,10 +39,10 @@ pub enum AppendError {
     },
     /// The volume is full, or too many files are open. The log still serves reads, and later
     /// appends may succeed. Maps to `KAFKA_STORAGE_ERROR`.
-    #[error(
-        "no space left for {path}, or too many open files; hint: expand the volume or raise the \
-         open file limit; `klamm doctor` lists other remedies"
-    )]
+    #[error("{}", hinted(
+        format!("no space left for {}, or too many open files", path.display()),
+        "expand the volume or raise the open file limit; `klamm doctor` lists other remedies",
+    ))]
     DiskFull {
         /// The file that could not be written.
         path: PathBuf,
@@ -158,9 +159,7 @@ pub enum OpenError {
         problem: String,
     },
     /// The journal cannot be read, or its records cannot be written to their segments.
-    #[error(
-        "cannot replay the journal in {path}: {source}; hint: it has acknowledged records, so do not delete it; see docs/runbooks/records-damaged.md"
-    )]
+    #[error("{}", self.to_report())]
     Journal {
         /// The log directory.
         path: PathBuf,
@@ -168,10 +167,7 @@ pub enum OpenError {
         source: io::Error,
     },
     /// A checkpoint file is corrupt, and so is its copy.
-    #[error(
-        "{path} is corrupt and has no usable copy; hint: delete the file and start the broker, \
-         which rebuilds it from the logs (records removed with DeleteRecords may reappear)"
-    )]
+    #[error("{}", self.to_report())]
     Checkpoint {
         /// The checkpoint file.
         path: PathBuf,
@@ -206,6 +202,28 @@ pub enum OpenError {
         /// The I/O error.
         source: io::Error,
     },
+}
+
+impl ToReport for OpenError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Journal { path, source } => hinted(
+                source
+                    .to_report()
+                    .context(format_args!("cannot replay the journal in {}", path.display())),
+                "it has acknowledged records, so do not delete it; see docs/runbooks/records-damaged.md",
+            ),
+            Self::Checkpoint { path } => hinted(
+                format!("{} is corrupt and has no usable copy", path.display()),
+                "delete the file and start the broker, which rebuilds it from the logs (records \
+                 removed with DeleteRecords may reappear)",
+            ),
+            Self::Quarantined { .. }
+            | Self::MissingStart { .. }
+            | Self::TopicIdMismatch { .. }
+            | Self::Io { .. } => self.to_string().into(),
+        }
+    }
 }
 
 impl OpenError {

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use engine::Offset;
 use engine::log::Epochs;
+use error_report::{ErrorReport, ToReport, hinted};
 use wire::record::{BatchBuilder, ControlType, EndMarker, HEADER_LEN, Header, filter};
 use world::disk::LockGuard;
 use world::{Disk, File, OpenMode};
@@ -45,19 +46,32 @@ enum LostMarker {
 
 /// An error that prevents the repair of a log.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum RepairError {
     /// The path is not `DATA_DIR/TOPIC-N`.
-    #[error("{0} is not a partition directory; hint: pass a path such as DATA_DIR/orders-0")]
     NotAPartition(PathBuf),
     /// A broker holds the data directory.
-    #[error("{0} is in use; hint: stop the broker first")]
     InUse(PathBuf),
     /// The checkpoints cannot be read.
-    #[error(transparent)]
     Open(#[from] OpenError),
     /// A file cannot be read or written.
-    #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl ToReport for RepairError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::NotAPartition(path) => hinted(
+                format!("{} is not a partition directory", path.display()),
+                "pass a path such as DATA_DIR/orders-0",
+            ),
+            Self::InUse(path) => {
+                hinted(format!("{} is in use", path.display()), "stop the broker first")
+            }
+            Self::Open(error) => error.to_report(),
+            Self::Io(error) => error.to_report(),
+        }
+    }
 }
 
 /// A part of a segment that a repair removes.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use error_report::{ErrorReport, ToReport};
+
 use crate::named_enum::{named_enum, numbered_enum};
 use crate::{DecodeError, Reader, Writer};
 
@@ -180,12 +182,12 @@ pub struct Problem {
     /// Its kind.
     pub reason: ProblemReason,
     /// What it concerns, and the cause.
-    pub message: String,
+    pub message: ErrorReport,
 }
 
 impl Problem {
-    pub fn new(reason: ProblemReason, message: impl std::fmt::Display) -> Self {
-        Self { reason, message: message.to_string() }
+    pub fn new(reason: ProblemReason, message: impl ToReport) -> Self {
+        Self { reason, message: message.to_report() }
     }
 }
 
@@ -227,7 +229,7 @@ pub enum SourceSettings {
     /// The source's user lacks DescribeConfigs.
     Denied,
     /// The request failed with this error.
-    Failed(String),
+    Failed(ErrorReport),
 }
 
 numbered_enum! {

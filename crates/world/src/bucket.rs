@@ -3,27 +3,35 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use error_report::{ErrorReport, ToReport};
 
 use crate::clock::LocalFuture;
 
 /// An error from an object store request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum BucketError {
     /// The object does not exist, it ends before the requested range, or its multipart upload was
     /// aborted.
-    #[error("no object: {0}")]
     NotFound(String),
     /// The precondition of a conditional write failed.
-    #[error("object exists or has changed: {0}")]
     Conflict(String),
     /// An outage or a rejected login, which says nothing about the objects. The caller may retry. A
     /// write may or may not have taken effect.
-    #[error("bucket unavailable: {0}")]
-    Unavailable(String),
+    Unavailable(ErrorReport),
     /// An error that needs an administrator, such as a missing bucket or a missing permission.
-    /// The message gives the cause and a hint.
-    #[error("{0}")]
-    Refused(String),
+    Refused(ErrorReport),
+}
+
+impl ToReport for BucketError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::NotFound(key) => format!("no object: {key}").into(),
+            Self::Conflict(key) => format!("object exists or has changed: {key}").into(),
+            Self::Unavailable(cause) => cause.clone().context("bucket unavailable"),
+            Self::Refused(cause) => cause.clone(),
+        }
+    }
 }
 
 /// The precondition of a write.
@@ -56,7 +64,9 @@ pub const PART_BYTES_MIN: usize = 5 << 20;
 pub fn check_part_size(key: &str, part: &Bytes) -> Result<(), BucketError> {
     match part.len() {
         PART_BYTES_MIN.. => Ok(()),
-        len => Err(BucketError::Refused(format!("{key}: a part of {len} bytes is too small"))),
+        len => {
+            Err(BucketError::Refused(format!("{key}: a part of {len} bytes is too small").into()))
+        }
     }
 }
 

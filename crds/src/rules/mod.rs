@@ -55,11 +55,8 @@ impl FieldError {
 
 impl fmt::Display for FieldError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.path, self.message)?;
-        match &self.hint {
-            Some(hint) => write!(f, "; hint: {hint}"),
-            None => Ok(()),
-        }
+        let Self { path, message, hint } = self.clone();
+        ErrorReport { kind: (), message, hint }.context(path).fmt(f)
     }
 }
 
@@ -86,7 +83,7 @@ impl Rule {
     }
 
     fn violation(&self) -> FieldError {
-        let ErrorReport { message, hint, .. } = ErrorReport::parse(self.message);
+        let ErrorReport { message, hint, .. } = ErrorReport::from_wire(self.message);
         FieldError { path: format!("spec{}", self.field), message, hint }
     }
 }

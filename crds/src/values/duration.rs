@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use error_report::hinted;
 use regex_lite::Regex;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -14,10 +15,7 @@ pub struct Span(pub String);
 
 /// The error returned when a string is not a valid [`Span`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} is not a valid duration; hint: numbers with w, d, h, m, s or ms, for example 7d or \
-     1h30m"
-)]
+#[error("{}", hinted(format!("{:?} is not a valid duration", self.0), "numbers with w, d, h, m, s or ms, for example 7d or 1h30m"))]
 pub struct SpanError(String);
 
 const LENGTH_MAX: usize = 32;

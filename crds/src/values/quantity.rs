@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use error_report::hinted;
 use regex_lite::Regex;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,7 @@ pub struct Quantity(#[serde(deserialize_with = "crate::scalar::text")] pub Strin
 
 /// The error returned when a string is not a valid [`Quantity`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid size; hint: a number and a unit, for example 10Gi or 500M")]
+#[error("{}", hinted(format!("{:?} is not a valid size", self.0), "a number and a unit, for example 10Gi or 500M"))]
 pub struct QuantityError(String);
 
 const PATTERN: &str = r"^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$";

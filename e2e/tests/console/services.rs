@@ -354,7 +354,7 @@ fn one_closed_connection_does_not_mean_that_a_request_is_not_served() -> Result<
             Err::<(), _>(client::Error::Disconnected {
                 address: String::new(),
                 is_private: true,
-                reason: String::new(),
+                reason: "closed".into(),
             })
         };
         assert!(cluster.retry_within(time, attempt).await.is_err());

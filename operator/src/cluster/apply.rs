@@ -6,6 +6,7 @@ use client::Admin;
 use client::admin::{ConfigResource, DrainMode, ImpactKind, RestartCheckResult, RestartImpact};
 use crds::cluster::ClusterReason;
 use crds::{Cluster, Key, Kind};
+use error_report::ErrorReport;
 
 use super::{Outcome, Plan, Rejection, Step};
 use crate::kafka::{AdminError, RejectionKind, features, quorum, scale_down, voters};
@@ -147,11 +148,9 @@ async fn validate_config(
         problems => problems?,
     };
     let Some(problem) = problems.first() else { return Ok(()) };
-    let message = match &problem.hint {
-        Some(hint) => format!("{}; hint: {hint}", problem.message),
-        None => problem.message.clone(),
-    };
-    Err(AdminError::rejected(RejectionKind::InvalidConfig, message))
+    let report =
+        ErrorReport { kind: (), message: problem.message.clone(), hint: problem.hint.clone() };
+    Err(AdminError::rejected(RejectionKind::InvalidConfig, report.to_string()))
 }
 
 /// Drains the `leaving` brokers, and removes them as voters once they are empty and all `new_voters`

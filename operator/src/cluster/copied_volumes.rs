@@ -14,7 +14,7 @@ pub(crate) fn is_about_a_copy(message: &str) -> bool {
 
 /// Returns the reason and message of `Ready` for such a message, and any other one unchanged.
 pub(super) fn translate(reason: ClusterReason, message: &str) -> (ClusterReason, String) {
-    let ErrorReport { message: cause, hint, .. } = ErrorReport::parse(message);
+    let ErrorReport { message: cause, hint, .. } = ErrorReport::from_wire(message);
     let hint = hint.unwrap_or_default();
     let clone = "for a clone, create this Cluster again with the original's id in \
                  bootstrap.fromVolumes.clusterId";

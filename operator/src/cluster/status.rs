@@ -292,7 +292,7 @@ fn failure_reason(
         BrokerFailure::Draining(detail) => (ClusterReason::Draining, detail),
         BrokerFailure::PodRejected(detail) => (ClusterReason::PodRejected, detail),
         BrokerFailure::VolumeUnavailable(detail) => (ClusterReason::VolumeUnavailable, detail),
-        BrokerFailure::Down(detail) => (ClusterReason::BrokerDown, detail),
+        BrokerFailure::Down(report) => (ClusterReason::BrokerDown, &report.to_string()),
         BrokerFailure::Starting(detail) if has_lost_broker(cluster, observed) => {
             (ClusterReason::BrokerDown, detail)
         }

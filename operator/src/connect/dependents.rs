@@ -193,7 +193,7 @@ pub(crate) fn problem(desired: &Resource, resources: &Resources) -> Option<Probl
     let message = match reason {
         ConnectReason::Conflict => {
             let hint = "create this Connect with another name, groupId or storageTopics";
-            ErrorReport::parse(&ready.message).with_hint(hint).to_string()
+            ErrorReport::from_wire(&ready.message).with_hint(hint).to_string()
         }
         _ => ready.message.clone(),
     };

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crds::Connect;
+use error_report::hinted;
 
 use super::file_url;
 use super::references::random_text;
@@ -39,11 +40,13 @@ pub(super) fn extension_class() -> String {
 /// Workers send each other tasks without the password. Only the default protocol signs those requests.
 pub(super) fn check_protocol(config: &Data) -> Result<(), PlatformError> {
     match config.get("connect.protocol") {
-        Some(protocol) if !protocol.trim().eq_ignore_ascii_case("sessioned") => Err(PlatformError::Invalid(
-            "spec.config[\"connect.protocol\"]: with this protocol, the REST port accepts tasks from anyone; hint: \
-             remove the setting, or set spec.restAuthentication to None"
-                .to_owned(),
-        )),
+        Some(protocol) if !protocol.trim().eq_ignore_ascii_case("sessioned") => {
+            Err(PlatformError::Invalid(hinted(
+                "spec.config[\"connect.protocol\"]: with this protocol, the REST port accepts tasks \
+             from anyone",
+                "remove the setting, or set spec.restAuthentication to None",
+            )))
+        }
         _ => Ok(()),
     }
 }
@@ -78,9 +81,12 @@ pub(super) fn files(
     };
     if sets(SECURITY_PROPERTY) {
         if sets(JAAS_PROPERTY) {
-            return Err(PlatformError::Invalid(format!(
-                "spec.template.env: the REST login needs either {SECURITY_PROPERTY} or {JAAS_PROPERTY}; hint: name \
-                 your JAAS file with login.config.url.1 in your security properties"
+            return Err(PlatformError::Invalid(hinted(
+                format!(
+                    "spec.template.env: the REST login needs either {SECURITY_PROPERTY} or \
+                     {JAAS_PROPERTY}"
+                ),
+                "name your JAAS file with login.config.url.1 in your security properties",
             )));
         }
         files.remove(SECURITY_FILE);

@@ -40,9 +40,9 @@ pub(crate) type Problem = (ConnectReason, String);
 
 pub(crate) fn platform_problem(error: PlatformError) -> Problem {
     match error {
-        PlatformError::Forbidden(message) => (ConnectReason::Forbidden, message),
-        PlatformError::Invalid(message) => (ConnectReason::InvalidSpec, message),
-        PlatformError::Failed(message) => (ConnectReason::StepFailed, message),
+        PlatformError::Forbidden(report) => (ConnectReason::Forbidden, report.to_string()),
+        PlatformError::Invalid(report) => (ConnectReason::InvalidSpec, report.to_string()),
+        PlatformError::Failed(report) => (ConnectReason::StepFailed, report.to_string()),
     }
 }
 

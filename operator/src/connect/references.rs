@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use aws_lc_rs::hmac;
 use crds::{Connect, Connector, Kind};
+use error_report::{ErrorReport, hinted};
 use serde::{Deserialize, Serialize};
 
 use super::client::PUBLIC_KEYS;
@@ -176,18 +177,19 @@ impl Sources<'_> {
     ) -> Result<Data, PlatformError> {
         let mut expanded = Data::new();
         for (setting, value) in settings {
-            let invalid =
-                |cause: &str| PlatformError::Invalid(format!("spec.config[{setting:?}]: {cause}"));
+            let invalid = |cause: ErrorReport| {
+                PlatformError::Invalid(cause.context(format_args!("spec.config[{setting:?}]")))
+            };
             if let Some(name) =
                 providers(value).find(|it| *it != "secret" && lacks_provider(self.connect, it))
             {
-                return Err(invalid(&format!(
-                    "the workers have no config provider {name:?}; hint: write ${{secret:NAME:KEY}}, or give the \
-                     Connect that provider and its class"
+                return Err(invalid(hinted(
+                    format!("the workers have no config provider {name:?}"),
+                    "write ${secret:NAME:KEY}, or give the Connect that provider and its class",
                 )));
             }
             let mut text = String::new();
-            for part in parse(value).map_err(invalid)? {
+            for part in parse(value).map_err(|cause| invalid(cause.into()))? {
                 text += &match part {
                     Part::Text(text) => text.to_owned(),
                     Part::Client(key) => match self.client.get(key) {
@@ -196,14 +198,15 @@ impl Sources<'_> {
                         None => {
                             let keys =
                                 Vec::from_iter(self.client.keys().map(String::as_str)).join(", ");
-                            return Err(invalid(&format!(
-                                "the workers have no client setting {key:?}; hint: they have {keys}"
+                            return Err(invalid(hinted(
+                                format!("the workers have no client setting {key:?}"),
+                                format!("they have {keys}"),
                             )));
                         }
                     },
                     Part::Secret { name, key } => match self.read(name, key).await {
                         Ok(value) => conceal(&value),
-                        Err(PlatformError::Invalid(cause)) => return Err(invalid(&cause)),
+                        Err(PlatformError::Invalid(cause)) => return Err(invalid(cause)),
                         Err(error) => return Err(error),
                     },
                 };
@@ -219,8 +222,9 @@ impl Sources<'_> {
             pattern.strip_suffix('*').map_or(name == pattern, |prefix| name.starts_with(prefix))
         };
         if !self.connect.spec.secrets.iter().any(matches) {
-            return Err(PlatformError::Invalid(format!(
-                "{connect} does not list Secret {name}; hint: add it to its spec.secrets"
+            return Err(PlatformError::Invalid(hinted(
+                format!("{connect} does not list Secret {name}"),
+                "add it to its spec.secrets",
             )));
         }
         let secret = read_referenced(self.security, &connect.namespace, name).await?;
@@ -251,7 +255,7 @@ impl Salt {
 pub(super) fn random_text() -> Result<String, PlatformError> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes)
-        .map_err(|_| PlatformError::Failed("the random number generator failed".to_owned()))?;
+        .map_err(|_| PlatformError::Failed("the random number generator failed".into()))?;
     Ok(hex(&bytes))
 }
 

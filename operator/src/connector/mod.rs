@@ -180,7 +180,7 @@ fn step_failed(cause: impl std::fmt::Display) -> Problem {
 
 fn platform_problem(error: PlatformError) -> Problem {
     match error {
-        PlatformError::Invalid(message) => (ConnectorReason::InvalidSecret, message),
+        PlatformError::Invalid(report) => (ConnectorReason::InvalidSecret, report.to_string()),
         error => step_failed(error),
     }
 }

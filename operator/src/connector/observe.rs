@@ -7,6 +7,7 @@ use crds::conditions::{self, ConditionStatus, READY};
 use crds::connect::connector::{
     ConnectorDeletionPolicy, ConnectorFailure, ConnectorReason, DesiredConnectorState,
 };
+use error_report::{ErrorReport, hinted};
 use serde_json::json;
 
 use super::plan::{Goal, Observed, Reset, Stage};
@@ -370,12 +371,12 @@ impl<'a> Context<'a> {
         if group != current
             && let Some(refusal) = self.refusal(group, Change::Adopt).await?
         {
-            return Err(invalid(format!("{refusal}; hint: give the sink its own group")));
+            return Err(invalid(hinted(refusal, "give the sink its own group").to_string()));
         }
         if reset != Reset::No
             && let Some(refusal) = self.refusal(group, Change::RemoveOffsets).await?
         {
-            return Err((ConnectorReason::ResetFailed, refusal));
+            return Err((ConnectorReason::ResetFailed, refusal.to_string()));
         }
         match group {
             Some(group)
@@ -413,10 +414,10 @@ impl<'a> Context<'a> {
         &self,
         group: Option<&str>,
         change: Change,
-    ) -> Result<Option<String>, Problem> {
+    ) -> Result<Option<ErrorReport>, Problem> {
         let Some(group) = group else { return Ok(None) };
         if group.contains("${") {
-            return Ok(Some("the sink's group comes from a Secret or a provider, so its owner cannot be checked".to_owned()));
+            return Ok(Some("the sink's group comes from a Secret or a provider, so its owner cannot be checked".into()));
         }
         let admin = self.platform.admin(&self.cluster_key()).map_err(step_failed)?;
         let refusal = admin.latest_refusal(&Object::new(ObjectKind::Group, group), change).await;
@@ -435,7 +436,10 @@ impl<'a> Context<'a> {
             Some(_) if self.cluster.spec.deletion_protection => {
                 Some("the Cluster has deletionProtection".to_owned())
             }
-            Some(existing) => self.refusal(existing.group.as_deref(), Change::Delete).await?,
+            Some(existing) => {
+                let refusal = self.refusal(existing.group.as_deref(), Change::Delete).await?;
+                refusal.map(|it| it.message)
+            }
             None => None,
         };
         let deletes_offsets = is_requested && retention.is_none();

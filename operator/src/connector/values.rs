@@ -43,8 +43,11 @@ impl<'a> Values<'a> {
     ) -> Result<Self, PlatformError> {
         let secret =
             OwnedSecret::for_connect(security, connect, values_secret_name(connect)).await?;
-        let missing =
-            || PlatformError::Failed(format!("waiting for Secret {}", values_secret_name(connect)));
+        let missing = || {
+            PlatformError::Failed(
+                format!("waiting for Secret {}", values_secret_name(connect)).into(),
+            )
+        };
         let salt: Salt = secret.state()?.ok_or_else(missing)?;
         let prefix = format!("{}.", salt.digest(connector));
         let stored = secret.stored.ok_or_else(missing)?;
@@ -90,7 +93,7 @@ impl<'a> Values<'a> {
         files.extend(self.marker().map(|name| (name, MARKER.to_owned())));
         if files.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > BYTES_MAX {
             return Err(PlatformError::Invalid(
-                "the values of this Connect's connectors exceed 900 KiB".to_owned(),
+                "the values of this Connect's connectors exceed 900 KiB".into(),
             ));
         }
         secret.save(&self.salt, files).await.map(drop)

@@ -180,7 +180,7 @@ fn oom_warning(before: &Pod, after: &Pod) -> Option<Event> {
         regarding: after.owning_cluster().filter(|it| is_new && it.kind == Kind::Cluster)?,
         is_warning: true,
         reason: ClusterReason::OutOfMemory.as_str().to_owned(),
-        message: diagnosis::broker::oom_message(after),
+        message: diagnosis::broker::oom_message(after).to_string(),
     })
 }
 
@@ -335,9 +335,9 @@ impl Platform for Kubernetes {
             // written to a recreated resource of the same name: a new Cluster would wait for the
             // old one's disks.
             if self.resources().get(&key).is_none_or(|it| it.meta().uid.as_ref() != uid) {
-                return Err(PlatformError::Failed(format!(
-                    "{key} was deleted during the reconcile"
-                )));
+                return Err(PlatformError::Failed(
+                    format!("{key} was deleted during the reconcile").into(),
+                ));
             }
             let updated = self.writer.update_status(resource).await?;
             // Update the cache now. The watch delivers the change later, and until then the next

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use crds::Cluster;
 use crds::cluster::Listener;
+use error_report::hinted;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Api;
 use kube::api::ListParams;
@@ -102,12 +103,11 @@ async fn lookup_address(
     let response =
         nodes.list(&ListParams::default().fields(&format!("metadata.name={node}"))).await;
     let response = response.map_err(|error| match error {
-        kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(
-            "nodeAddressTypes needs permission to list nodes; hint: set the chart value \
-             nodeAccess=true"
-                .to_owned(),
-        ),
-        other => PlatformError::Failed(format!("Node {node}: {other}")),
+        kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(hinted(
+            "nodeAddressTypes needs permission to list nodes",
+            "set the chart value nodeAccess=true",
+        )),
+        other => PlatformError::Failed(format!("Node {node}: {other}").into()),
     })?;
     let addresses: Vec<_> =
         response.items.into_iter().filter_map(|it| it.status?.addresses).flatten().collect();
@@ -115,11 +115,9 @@ async fn lookup_address(
     let address =
         types.iter().find_map(|type_| addresses.iter().find(|it| variant_name(type_) == it.type_));
     address.map(|it| it.address.clone()).ok_or_else(|| {
-        PlatformError::Invalid(format!(
-            "node {node} has no address of the types {}; hint: add InternalIP to the \
-             nodeAddressTypes of listener {}",
-            json!(types),
-            listener.name
+        PlatformError::Invalid(hinted(
+            format!("node {node} has no address of the types {}", json!(types)),
+            format!("add InternalIP to the nodeAddressTypes of listener {}", listener.name),
         ))
     })
 }

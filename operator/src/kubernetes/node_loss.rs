@@ -1,5 +1,6 @@
 //! Detects local volumes whose Kubernetes node is lost.
 
+use error_report::hinted;
 use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim,
 };
@@ -64,8 +65,8 @@ fn is_not_ready_since(node: &Node, since_ms: i64) -> bool {
 }
 
 fn permission_error(name: &str, error: &kube::Error) -> PlatformError {
-    PlatformError::Forbidden(format!(
-        "{name}: {error}; hint: detecting lost nodes requires permission to list nodes and get \
-         persistentvolumes"
+    PlatformError::Forbidden(hinted(
+        format!("{name}: {error}"),
+        "detecting lost nodes requires permission to list nodes and get persistentvolumes",
     ))
 }

@@ -27,8 +27,12 @@ impl RejectedObjects {
     ) -> Result<(), PlatformError> {
         let is_optional = object.label(render::LISTENER_LABEL).is_some() || is_console(object);
         let failure = match error {
-            PlatformError::Invalid(message) if is_optional => BrokerFailure::InvalidSpec(message),
-            PlatformError::Forbidden(message) if is_optional => BrokerFailure::Forbidden(message),
+            PlatformError::Invalid(report) if is_optional => {
+                BrokerFailure::InvalidSpec(report.to_string())
+            }
+            PlatformError::Forbidden(report) if is_optional => {
+                BrokerFailure::Forbidden(report.to_string())
+            }
             error => return Err(error),
         };
         let mut failures = self.0.borrow_mut();

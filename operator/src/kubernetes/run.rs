@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crds::Key;
+use error_report::{ErrorReport, ToReport, hinted};
 use kube::{Client, Config};
 use world::clock::LocalFuture;
 use world::tasks::{TaskGuard, TaskHandle};
@@ -44,16 +45,29 @@ pub struct Options {
 
 /// The reason why the operator cannot run.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum RunError {
     /// No API server is reachable.
-    #[error("cannot connect to a Kubernetes API server: {0}")]
     Connect(String),
     /// The address for probes and metrics cannot be bound.
-    #[error(transparent)]
     Listen(std::io::Error),
     /// A task that the operator cannot do without has panicked.
-    #[error("an essential task has panicked: {0}; hint: report the panic in the log as a bug")]
     Panicked(&'static str),
+}
+
+impl ToReport for RunError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Connect(cause) => {
+                format!("cannot connect to a Kubernetes API server: {cause}").into()
+            }
+            Self::Listen(error) => error.to_report(),
+            Self::Panicked(task) => hinted(
+                format!("an essential task has panicked: {task}"),
+                "report the panic in the log as a bug",
+            ),
+        }
+    }
 }
 
 /// Returns the scope of each watch: single namespaces, or one `None` for all.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crds::{Kind, Resource, Topic};
+use error_report::{ErrorReport, ToReport, hinted};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Client;
 use kube::api::{Api, ListParams, Patch, PatchParams};
@@ -30,7 +31,10 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// If the API server is unreachable, a permission is missing, or an operator is still running.
-pub fn remove_finalizers(world: World, options: Options) -> LocalFuture<Result<usize, String>> {
+pub fn remove_finalizers(
+    world: World,
+    options: Options,
+) -> LocalFuture<Result<usize, ErrorReport>> {
     Box::pin(async move { remove_under_lease(&world, &options).await })
 }
 
@@ -44,7 +48,7 @@ pub fn stop_and_remove_finalizers(
     world: World,
     mut options: Options,
     deployment: String,
-) -> LocalFuture<Result<usize, String>> {
+) -> LocalFuture<Result<usize, ErrorReport>> {
     Box::pin(async move {
         let client = connect().await?;
         let deployments: Api<Deployment> = Api::namespaced(client.clone(), &options.namespace);
@@ -77,7 +81,7 @@ async fn connect() -> Result<Client, String> {
     client.map_err(|error| format!("cannot connect to a Kubernetes API server: {error}"))
 }
 
-async fn remove_under_lease(world: &World, options: &Options) -> Result<usize, String> {
+async fn remove_under_lease(world: &World, options: &Options) -> Result<usize, ErrorReport> {
     let client = connect().await?;
     let leadership = Leadership::new(world.clone());
     let Options { namespace, lease, identity, .. } = options;
@@ -112,7 +116,7 @@ async fn acquire_lease(
     client: &Client,
     options: &Options,
     leadership: &Leadership,
-) -> Result<LeaseState, String> {
+) -> Result<LeaseState, ErrorReport> {
     let Options { namespace, lease, identity, .. } = options;
     let (mut observed, mut waited) = (ObservedLease::default(), Duration::ZERO);
     loop {
@@ -133,14 +137,17 @@ async fn acquire_lease(
             Err(kube::Error::Api(status)) if is_namespace_gone(&status) => {
                 return Ok(LeaseState::NamespaceGone);
             }
-            Err(error) => return Err(format!("lease {namespace}/{lease}: {error}")),
+            Err(error) => return Err(format!("lease {namespace}/{lease}: {error}").into()),
         }
         if waited > LEASE_TIMEOUT.max(LEASE_DURATION) {
             let holder = observed.holder.unwrap_or_default();
-            return Err(format!(
-                "{holder} is still running and holds the lease {namespace}/{lease}; hint: stop it \
-                 first, for example with kubectl -n {namespace} scale deployment --replicas=0 \
-                 -l app.kubernetes.io/name=klamm,app.kubernetes.io/component=operator"
+            return Err(hinted(
+                format!("{holder} is still running and holds the lease {namespace}/{lease}"),
+                format!(
+                    "stop it first, for example with kubectl -n {namespace} scale deployment \
+                     --replicas=0 -l \
+                     app.kubernetes.io/name=klamm,app.kubernetes.io/component=operator"
+                ),
             ));
         }
         leadership.world().clock.sleep(RETRY_PERIOD).await;
@@ -162,7 +169,7 @@ pub(super) async fn remove_all_finalizers(
     world: &World,
     options: &Options,
     is_leader: Rc<dyn Fn() -> bool>,
-) -> Result<usize, String> {
+) -> Result<usize, ErrorReport> {
     let writer = Writer::new(client.clone(), is_leader);
     let mut progress = Progress::default();
     for namespace in super::run::scopes(options) {
@@ -178,7 +185,9 @@ pub(super) async fn remove_all_finalizers(
     match progress.errors.as_slice() {
         [] => Ok(progress.removed),
         [only] => Err(only.clone()),
-        [first, others @ ..] => Err(format!("{} failures, such as: {first}", others.len() + 1)),
+        [first, others @ ..] => {
+            Err(first.clone().context(format_args!("{} failures, such as", others.len() + 1)))
+        }
     }
 }
 
@@ -186,7 +195,7 @@ pub(super) async fn remove_all_finalizers(
 #[derive(Default)]
 struct Progress {
     removed: usize,
-    errors: Vec<String>,
+    errors: Vec<ErrorReport>,
 }
 
 /// The resources of one namespace, or of all.
@@ -199,7 +208,11 @@ struct NamespaceScope<'a> {
 
 impl NamespaceScope<'_> {
     /// Removes the finalizer from all resources of one kind, page by page.
-    async fn remove_for_kind(&self, kind: Kind, progress: &mut Progress) -> Result<(), String> {
+    async fn remove_for_kind(
+        &self,
+        kind: Kind,
+        progress: &mut Progress,
+    ) -> Result<(), ErrorReport> {
         let api = resource_api(self.client, self.namespace, kind);
         let list_error = |error| format!("{} cannot be listed: {error}", kind.plural());
         let mut page = ListParams::default().limit(PAGE_SIZE);
@@ -218,7 +231,7 @@ impl NamespaceScope<'_> {
                 let result = match decode_resource(kind, object) {
                     Ok(resource) if has_finalizer(&resource) => self.remove_one(resource).await,
                     Ok(_) => continue,
-                    Err(error) => Err(error),
+                    Err(error) => Err(error.into()),
                 };
                 match result {
                     Ok(()) => progress.removed += 1,
@@ -233,7 +246,7 @@ impl NamespaceScope<'_> {
     }
 
     /// Removes the finalizer from one resource, reading it again after a conflict.
-    async fn remove_one(&self, mut current: Resource) -> Result<(), String> {
+    async fn remove_one(&self, mut current: Resource) -> Result<(), ErrorReport> {
         let key = current.key();
         let api = resource_api(self.client, Some(&key.namespace), key.kind);
         let mut attempts = 0;
@@ -243,7 +256,7 @@ impl NamespaceScope<'_> {
             };
             attempts += 1;
             if attempts == MAX_ATTEMPTS {
-                return Err(error.to_string());
+                return Err(error.to_report());
             }
             self.world.clock.sleep(RETRY_BACKOFF).await;
             match api.get_opt(&key.name).await.map_err(|error| format!("{key}: {error}"))? {

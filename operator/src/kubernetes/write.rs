@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crds::{Cluster, Key, Kind, Resource};
+use error_report::hinted;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
 use serde_json::{Value, json};
@@ -168,7 +169,7 @@ impl Writer {
             }
             clock.sleep(POLL_INTERVAL).await;
         }
-        Err(PlatformError::Failed(format!("{kind} {name} is being recreated")))
+        Err(PlatformError::Failed(format!("{kind} {name} is being recreated").into()))
     }
 
     /// Deletes a pod without a grace period, for a node that cannot confirm its termination.
@@ -213,7 +214,7 @@ impl Writer {
         let api = resource_api(&self.client, Some(&key.namespace), key.kind);
         let updated = api.patch_status(&key.name, &parameters, &Patch::Apply(patch)).await;
         let updated = updated.map_err(|error| api_error(key.kind.as_str(), &key.name, &error))?;
-        decode_resource(key.kind, &updated).map_err(PlatformError::Failed)
+        decode_resource(key.kind, &updated).map_err(|error| PlatformError::Failed(error.into()))
     }
 
     /// Whether a Cluster exists and is not being deleted, by a live read.
@@ -264,7 +265,7 @@ impl Writer {
         let permit = self.permit().await;
         match (self.is_leader)() {
             true => Ok(permit),
-            false => Err(PlatformError::Failed("another operator holds the lease".to_owned())),
+            false => Err(PlatformError::Failed("another operator holds the lease".into())),
         }
     }
 
@@ -272,7 +273,7 @@ impl Writer {
         let kind = object.kind();
         let watched = WatchedKind::from_kind(kind);
         let watched = watched.ok_or_else(|| {
-            PlatformError::Failed(format!("{kind} is not a kind that the operator manages"))
+            PlatformError::Failed(format!("{kind} is not a kind that the operator manages").into())
         })?;
 
         Ok(Api::namespaced_with(self.client.clone(), object.namespace(), &api_resource(watched)))
@@ -301,19 +302,20 @@ fn name_conflict(object: &dyn Object, existing: &dyn Object) -> PlatformError {
         format!("give the new {} another name", if is_connect { "Connect" } else { names })
     };
     match existing.owning_cluster() {
-        Some(owner) if new.as_ref() == Some(&owner) => PlatformError::Failed(format!(
-            "{kind} {name} belongs to an earlier {} of this name and is being removed",
-            owner.kind
+        Some(owner) if new.as_ref() == Some(&owner) => PlatformError::Failed(
+            format!(
+                "{kind} {name} belongs to an earlier {} of this name and is being removed",
+                owner.kind
+            )
+            .into(),
+        ),
+        Some(owner) => PlatformError::Invalid(hinted(
+            format!("{kind} {name} belongs to the {} {}", owner.kind, owner.name),
+            hint("Cluster or pool"),
         )),
-        Some(owner) => PlatformError::Invalid(format!(
-            "{kind} {name} belongs to the {} {}; hint: {}",
-            owner.kind,
-            owner.name,
-            hint("Cluster or pool")
-        )),
-        None => PlatformError::Invalid(format!(
-            "{kind} {name} already exists and is not managed by Klamm; hint: {}",
-            hint("Cluster, pool or listener")
+        None => PlatformError::Invalid(hinted(
+            format!("{kind} {name} already exists and is not managed by Klamm"),
+            hint("Cluster, pool or listener"),
         )),
     }
 }
@@ -321,27 +323,26 @@ fn name_conflict(object: &dyn Object, existing: &dyn Object) -> PlatformError {
 /// Converts an API server error to a [`PlatformError`] with a hint.
 pub(super) fn api_error(kind: &str, name: &str, error: &kube::Error) -> PlatformError {
     match error {
-        kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(format!(
-            "{kind} {name}: {}; hint: check the operator's RBAC permissions and the namespace's \
-             resource quotas",
-            status.message
+        kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(hinted(
+            format!("{kind} {name}: {}", status.message),
+            "check the operator's RBAC permissions and the namespace's resource quotas",
         )),
         kube::Error::Api(status) if status.code == 404 && kind == "TLSRoute" => {
             let hint = "install the Gateway API CRDs, version 1.5 or later";
-            PlatformError::Invalid(format!("{kind} {name}: the kind is not served; hint: {hint}"))
+            PlatformError::Invalid(hinted(format!("{kind} {name}: the kind is not served"), hint))
         }
         kube::Error::Api(status) if is_malformed(status) && kind == "Secret" => {
             let hint = "check spec.secretTemplate";
-            PlatformError::Invalid(format!("{kind} {name}: {}; hint: {hint}", status.message))
+            PlatformError::Invalid(hinted(format!("{kind} {name}: {}", status.message), hint))
         }
-        kube::Error::Api(status) if is_malformed(status) => PlatformError::Invalid(format!(
-            "{kind} {name}: {}; hint: check the spec's template, and a Cluster's listeners and console.template",
-            status.message
+        kube::Error::Api(status) if is_malformed(status) => PlatformError::Invalid(hinted(
+            format!("{kind} {name}: {}", status.message),
+            "check the spec's template, and a Cluster's listeners and console.template",
         )),
         kube::Error::Api(status) => {
-            PlatformError::Failed(format!("{kind} {name}: {}", status.message))
+            PlatformError::Failed(format!("{kind} {name}: {}", status.message).into())
         }
-        other => PlatformError::Failed(format!("{kind} {name}: {other}")),
+        other => PlatformError::Failed(format!("{kind} {name}: {other}").into()),
     }
 }
 

@@ -15,6 +15,7 @@ use client::admin::protection::{Claim, Object, ObjectKind, Owner, Ownership};
 use client::admin::schemas::RegistryErrorKind;
 use client::admin::schemas::escape;
 use crds::{Key, Resource};
+use error_report::ErrorReport;
 use imbl::ordmap::DiffItem;
 
 use self::plan::Declarations;
@@ -35,7 +36,7 @@ pub(crate) enum Standing<'a> {
     /// They have no objection.
     Accepted,
     /// The object is someone else's.
-    Refused(&'a str),
+    Refused(&'a ErrorReport),
     /// The resource has lost its status, and must not be reconciled until it has it back.
     Restoring,
 }
@@ -50,7 +51,7 @@ pub(crate) struct Owners {
     /// The resources, and the objects of pipelines, at the last update.
     resources: ResourceMap,
     pipeline_objects: Vec<Object>,
-    refusals: BTreeMap<Object, (Owner, String)>,
+    refusals: BTreeMap<Object, (Owner, ErrorReport)>,
     /// The objects whose owners lacked their status at the last update.
     restoring: BTreeSet<Object>,
 }

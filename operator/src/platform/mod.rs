@@ -11,6 +11,7 @@ use std::time::Duration;
 use client::Admin;
 use crds::cluster::{ClusterReason, ListenerStatus};
 use crds::{Cluster, Key, Resource};
+use error_report::ErrorReport;
 
 use crate::kafka::AdminError;
 use crate::security::SecurityPlatform;
@@ -276,8 +277,9 @@ pub enum BrokerFailure {
     PodRejected(String),
     /// A claim cannot be bound.
     VolumeUnavailable(String),
-    /// Any other failure, such as a port in use, a full disk, a locked directory or a crash.
-    Down(String),
+    /// Any other failure, such as a port in use, a full disk, a locked directory or a crash. `klamm up` exits
+    /// with it.
+    Down(ErrorReport),
 }
 
 impl BrokerFailure {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crds::conditions::{READY, RECONCILING, STALLED};
 use crds::connect::ConnectReason;
 use crds::{Cluster, Connect, ConnectStatus, Key, Kind, Resource};
+use error_report::hinted;
 
 use super::Requeue;
 use super::kinds::ResourceState;
@@ -52,9 +53,8 @@ async fn group_refusal(platform: &dyn Platform, connect: &Connect) -> Option<Pro
         .await
         .map_err(AdminError::from)
     {
-        Ok(refusal) => {
-            refusal.map(|it| (ConnectReason::Conflict, format!("{it}; hint: use another groupId")))
-        }
+        Ok(refusal) => refusal
+            .map(|it| (ConnectReason::Conflict, hinted(it, "use another groupId").to_string())),
         Err(error) => Some((
             ConnectReason::ClusterNotReady,
             format!("cannot check who owns the group: {error}"),

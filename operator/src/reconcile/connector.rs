@@ -5,7 +5,6 @@ use crds::connect::ConnectReason;
 use crds::connect::connector::ConnectorReason;
 use crds::resource::cluster_key;
 use crds::{Connector, ConnectorStatus, Kind, Resource};
-use error_report::ErrorReport;
 
 use super::Requeue;
 use super::kinds::ResourceState;
@@ -188,7 +187,7 @@ async fn run(
         Ok(Outcome::Deleted { retention: None }) => None,
         Ok(Outcome::Deleted { retention: Some(reason) }) => {
             let key = crds::resource::key(Kind::Connector, &connector.metadata);
-            let reason = ErrorReport::parse(reason).message;
+
             emit_retained(
                 platform,
                 cluster_key,

@@ -5,7 +5,6 @@ use std::time::Duration;
 use client::Admin;
 use client::admin::protection::Change;
 use crds::{Key, Kind, Resource};
-use error_report::ErrorReport;
 
 use super::status::{Reconciled, emit_deleting, emit_events, emit_retained};
 use super::{ReconcileResult, Requeue};
@@ -153,7 +152,7 @@ pub(super) async fn reconcile(
         (Err(denial), _) => (ClusterState::Denied(denial), None),
         (Ok(()), Standing::Refused(reason)) => {
             let hint = "delete this resource, or give it another name in Kafka";
-            let message = ErrorReport::parse(reason).or_hint(hint).to_string();
+            let message = reason.clone().or_hint(hint).to_string();
             (ClusterState::Denied(Denial { reason: DenialReason::Conflict, message }), None)
         }
         (Ok(()), Standing::Accepted | Standing::Unknown | Standing::Restoring) => {

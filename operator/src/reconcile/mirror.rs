@@ -169,7 +169,7 @@ async fn apply(
     // A pause or a failover must not depend on the source's Secret.
     let published =
         credentials::publish(security, mirror, cluster).await.map_err(|error| match error {
-            PlatformError::Invalid(message) => (MirrorReason::InvalidSecret, message),
+            PlatformError::Invalid(report) => (MirrorReason::InvalidSecret, report.to_string()),
             error => step_failed(error),
         });
     let needs_source = matches!(state, MirrorState::Mirroring | MirrorState::CutOver);

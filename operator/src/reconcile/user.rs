@@ -6,6 +6,7 @@ use crds::conditions::{self, READY};
 use crds::resource::cluster_key;
 use crds::user::UserReason;
 use crds::{Cluster, Kind, Resource, User, UserStatus};
+use error_report::hinted;
 use serde_json::{Value, json};
 
 use super::Requeue;
@@ -132,7 +133,7 @@ fn with_standing(plan: Plan, user: &User, standing: Standing<'_>) -> Plan {
                     "set existing: Adopt to replace them; deleting the User, also by a rollback, then revokes the login"
                 }
             };
-            Plan::Reject(Problem::new(UserReason::Conflict, format!("{reason}; hint: {hint}")))
+            Plan::Reject(Problem::new(UserReason::Conflict, hinted(reason, hint).to_string()))
         }
         (Plan::Claim, Standing::Unknown) if !user::may_adopt(user) => Plan::Reject(Problem::new(
             UserReason::ClusterNotReady,

@@ -134,5 +134,5 @@ fn validity(now_ms: i64, not_after_ms: i64) -> Validity {
 }
 
 fn issue_error(error: impl fmt::Display) -> PlatformError {
-    PlatformError::Invalid(format!("cannot issue a certificate: {error}"))
+    PlatformError::Invalid(format!("cannot issue a certificate: {error}").into())
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use error_report::hinted;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::KeyPair;
@@ -29,9 +30,11 @@ struct Entry {
 impl Ledger {
     pub(crate) fn record(&mut self, username: &str, issued: &KeyPair) -> Result<(), PlatformError> {
         if self.0.len() >= ENTRIES_MAX && !self.0.contains_key(&issued.sha256) {
-            return Err(PlatformError::Invalid(format!(
-                "the client CA has issued its limit of {ENTRIES_MAX} unexpired certificates; hint: \
-                 replace it with security.clientCA.rotation and a short overlap"
+            return Err(PlatformError::Invalid(hinted(
+                format!(
+                    "the client CA has issued its limit of {ENTRIES_MAX} unexpired certificates"
+                ),
+                "replace it with security.clientCA.rotation and a short overlap",
             )));
         }
         let entry = Entry {

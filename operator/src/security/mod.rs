@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::{Cluster, Key, User};
+use error_report::hinted;
 
 use crate::kafka::AdminError;
 use crate::platform_error::{PlatformError, PlatformFuture};
@@ -111,9 +112,10 @@ pub trait SecurityPlatform {
 }
 
 fn no_service_accounts() -> PlatformError {
-    PlatformError::Invalid(
-        "the type ServiceAccount needs Kubernetes; hint: use SCRAM on this platform".to_owned(),
-    )
+    PlatformError::Invalid(hinted(
+        "the type ServiceAccount needs Kubernetes",
+        "use SCRAM on this platform",
+    ))
 }
 
 /// How a Cluster's brokers are deployed.

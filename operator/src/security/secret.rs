@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use crds::security::SecretTemplate;
 use crds::{Cluster, Connect, Key, Kind, User};
+use error_report::hinted;
 use kube::core::ObjectMeta;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -55,7 +56,7 @@ impl Secret {
     }
 
     pub(crate) fn invalid(&self, problem: impl std::fmt::Display) -> PlatformError {
-        PlatformError::Invalid(format!("Secret {}/{}: {problem}", self.namespace, self.name))
+        PlatformError::Invalid(format!("Secret {}/{}: {problem}", self.namespace, self.name).into())
     }
 }
 
@@ -70,7 +71,7 @@ pub(crate) async fn read_referenced(
             Some(directory) => format!("create {directory} with one file per key"),
             None => "create it, or correct its name".to_owned(),
         };
-        PlatformError::Invalid(format!("Secret {namespace}/{name} does not exist; hint: {hint}"))
+        PlatformError::Invalid(hinted(format!("Secret {namespace}/{name} does not exist"), hint))
     })
 }
 
@@ -181,10 +182,13 @@ fn ownership_error(secret: &Secret, owner: &Owner) -> Option<PlatformError> {
             }
         ))),
         Some(current) if current.uid.is_some() && current.uid != *uid => {
-            Some(PlatformError::Failed(format!(
-                "Secret {} belongs to an earlier {kind} of this name and is being removed",
-                secret.name
-            )))
+            Some(PlatformError::Failed(
+                format!(
+                    "Secret {} belongs to an earlier {kind} of this name and is being removed",
+                    secret.name
+                )
+                .into(),
+            ))
         }
         Some(_) => None,
     }

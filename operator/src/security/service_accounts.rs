@@ -3,6 +3,7 @@
 //! The operator copies the API server's public keys into the brokers' Secret, so that brokers need no API token.
 
 use crds::ClusterSpec;
+use error_report::hinted;
 use serde::{Deserialize, Serialize};
 
 use crate::platform_error::PlatformError;
@@ -31,8 +32,9 @@ pub(super) fn check_audiences(
 ) -> Result<(), PlatformError> {
     let is_of_api_server = |it: &&str| *it == issuer.name || it.contains("kubernetes.default.svc");
     match audiences(spec).find(is_of_api_server) {
-        Some(audience) => Err(PlatformError::Invalid(format!(
-            "the audience {audience} is that of the API server; hint: use one that names this Cluster"
+        Some(audience) => Err(PlatformError::Invalid(hinted(
+            format!("the audience {audience} is that of the API server"),
+            "use one that names this Cluster",
         ))),
         None => Ok(()),
     }

@@ -4,6 +4,7 @@
 //! entries are left out and reported.
 
 use crds::security::SecretTemplate;
+use error_report::hinted;
 
 use crate::platform_error::PlatformError;
 
@@ -22,9 +23,10 @@ pub(crate) fn check(template: Option<&SecretTemplate>) -> Result<(), PlatformErr
         labels.iter().find(|(key, value)| !is_label(key, value)).map(|(key, _)| ("label", key));
     let annotation = annotations.keys().find(|key| !is_key(key)).map(|key| ("annotation", key));
     label.or(annotation).map_or(Ok(()), |(kind, key)| {
-        Err(PlatformError::Invalid(format!(
-            "spec.secretTemplate: the {kind} {key:?} is invalid and was left out; hint: names and \
-             label values have at most 63 letters, digits and ._-, with a letter or digit at each end"
+        Err(PlatformError::Invalid(hinted(
+            format!("spec.secretTemplate: the {kind} {key:?} is invalid and was left out"),
+            "names and label values have at most 63 letters, digits and ._-, with a letter or \
+             digit at each end",
         )))
     })
 }

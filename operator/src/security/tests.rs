@@ -43,9 +43,9 @@ impl SecurityPlatform for Model {
         if crash != Some(false) {
             self.secrets.borrow_mut().insert(secret.name.clone(), Rc::new(secret));
         }
-        Box::pin(async move {
-            crash.map_or(Ok(()), |_| Err(PlatformError::Failed("killed".to_owned())))
-        })
+        Box::pin(
+            async move { crash.map_or(Ok(()), |_| Err(PlatformError::Failed("killed".into()))) },
+        )
     }
 
     fn ledger_lock(&self) -> &tokio::sync::Mutex<()> {

@@ -21,7 +21,7 @@ pub(crate) enum Retention {
     /// Another resource, with this key, declares the same object and takes it over.
     Transferred(Key),
     /// The brokers refuse the deletion, for this reason.
-    Refused(String),
+    Refused(ErrorReport),
 }
 
 /// Whether the resource's deletion policy deletes its data.
@@ -72,7 +72,7 @@ impl Retention {
     pub(crate) fn message(&self, resource: &Resource) -> String {
         let reason = match self {
             Self::Transferred(successor) => format!("{successor} declares it too"),
-            Self::Refused(refusal) => ErrorReport::parse(refusal).message,
+            Self::Refused(refusal) => refusal.message.clone(),
             Self::AdoptedByRelease => "it existed before the Helm release declared it".to_owned(),
             Self::Protected => "the resource has deletionProtection".to_owned(),
             Self::ClusterProtected => "the Cluster has deletionProtection".to_owned(),

@@ -36,10 +36,11 @@ impl Problem {
 
 impl From<PlatformError> for Problem {
     fn from(error: PlatformError) -> Self {
-        match error {
-            PlatformError::Forbidden(message) => Self::new(UserReason::Forbidden, message),
-            PlatformError::Invalid(message) => Self::new(UserReason::InvalidSpec, message),
-            PlatformError::Failed(message) => Self::new(UserReason::StepFailed, message),
-        }
+        let reason = match error {
+            PlatformError::Forbidden(_) => UserReason::Forbidden,
+            PlatformError::Invalid(_) => UserReason::InvalidSpec,
+            PlatformError::Failed(_) => UserReason::StepFailed,
+        };
+        Self::new(reason, error.to_string())
     }
 }

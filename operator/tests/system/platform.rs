@@ -63,7 +63,7 @@ impl Platform for System {
 
     fn write_status<'a>(&'a self, resource: &'a Resource) -> PlatformFuture<'a, ()> {
         if self.lose_statuses.get() {
-            return Box::pin(std::future::ready(Err(PlatformError::Failed("lost".to_owned()))));
+            return Box::pin(std::future::ready(Err(PlatformError::Failed("lost".into()))));
         }
         self.writes.set(self.writes.get() + 1);
         self.resources.borrow_mut().insert(resource.key(), resource.clone());

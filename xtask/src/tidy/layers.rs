@@ -6,25 +6,25 @@ use super::{Source, Violation};
 
 /// Each crate, with the workspace crates that it may depend on. A new edge needs an ADR.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("wire", &[]),
-    ("config", &[]),
-    ("world", &[]),
+    ("wire", &["error-report"]),
+    ("config", &["error-report"]),
+    ("world", &["error-report"]),
     ("crds", &["error-report"]),
     ("collectors", &[]),
-    ("patterns", &[]),
+    ("patterns", &["error-report"]),
     ("error-report", &[]),
     ("http1", &["world"]),
     ("schemas", &["error-report", "patterns"]),
     ("launch", &[]),
     ("shared-features", &[]),
-    ("engine", &["wire", "config", "patterns"]),
-    ("storage", &["engine", "wire", "world", "config"]),
-    ("auth", &["http1", "world", "patterns"]),
+    ("engine", &["error-report", "wire", "config", "patterns"]),
+    ("storage", &["error-report", "engine", "wire", "world", "config"]),
+    ("auth", &["error-report", "http1", "world", "patterns"]),
     ("client", &["error-report", "http1", "auth", "wire", "world"]),
     ("diagnostics", &["error-report", "client", "crds", "wire", "world"]),
     ("records", &["error-report", "client", "crds", "patterns", "schemas", "wire", "world"]),
     ("loadgen", &["client", "wire", "world"]),
-    ("bucket", &["config", "world"]),
+    ("bucket", &["error-report", "config", "world"]),
     (
         "console",
         &[

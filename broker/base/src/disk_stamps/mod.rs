@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use engine::BrokerId;
 use engine::disk_history::{BucketVerdict, StoredStamp, judge_stored_stamp};
 use engine::metadata::ClusterIncarnation;
+use error_report::{ErrorReport, hinted};
 use storage::LogDir;
 use wire::private::stamps::{DiskStamp, Stamps};
 use wire::{TaggedFields, Uuid};
@@ -43,37 +44,49 @@ pub enum CopyError {
 
 impl CopyError {
     /// Describes the error of the data directory `dir`.
-    pub fn describe(&self, dir: &Path) -> String {
+    pub fn describe(&self, dir: &Path) -> ErrorReport {
         let clone =
             "to run a clone beside the original, set klamm.clone.of to the original's cluster id";
         let recover =
             format!("`klamm cluster recover --from-snapshot --data-dir {}`", dir.display());
         let (path, marker) = (dir.display(), copy_marker(dir));
         match self {
-            Self::InUse(address) => format!(
-                "{path} is a copy of a disk that is in use{}; hint: {clone}; if the original is gone for \
-                 good, delete {}",
-                address.as_ref().map(|it| format!(" at {it}")).unwrap_or_default(),
-                marker.display()
+            Self::InUse(address) => hinted(
+                format!(
+                    "{path} is a copy of a disk that is in use{}",
+                    address.as_ref().map(|it| format!(" at {it}")).unwrap_or_default()
+                ),
+                format!("{clone}; if the original is gone for good, delete {}", marker.display()),
             ),
-            Self::BehindCluster => format!(
-                "{path} is an older copy of this node's disk; hint: start the node again, and it \
-                 rejoins as with a new disk"
+            Self::BehindCluster => hinted(
+                format!("{path} is an older copy of this node's disk"),
+                "start the node again, and it rejoins as with a new disk",
             ),
-            Self::BehindBucket => format!(
-                "{path} is an older copy of this node's disk, such as a snapshot, and the bucket has \
-                 newer data; hint: to continue the cluster from snapshots, stop all nodes and run \
-                 {recover} on the voter with the newest one; {clone}"
+            Self::BehindBucket => hinted(
+                format!(
+                    "{path} is an older copy of this node's disk, such as a snapshot, and the \
+                     bucket has newer data"
+                ),
+                format!(
+                    "to continue the cluster from snapshots, stop all nodes and run {recover} \
+                     on the voter with the newest one; {clone}"
+                ),
             ),
-            Self::RecoveredBefore(count) => format!(
-                "{path} is from a snapshot that has been restored before, and the bucket belongs to \
-                 that restore; hint: stop all nodes and repeat {recover} on the same voter \
-                 (runs needed: {count})"
+            Self::RecoveredBefore(count) => hinted(
+                format!(
+                    "{path} is from a snapshot that has been restored before, and the bucket \
+                     belongs to that restore"
+                ),
+                format!(
+                    "stop all nodes and repeat {recover} on the same voter (runs needed: {count})"
+                ),
             ),
-            Self::AheadOfCluster(leader) => format!(
-                "{path} is newer than the running cluster, whose node {leader} has started from an \
-                 older copy of its disk; hint: stop all nodes and run {recover} on the voter with \
-                 the newest disk"
+            Self::AheadOfCluster(leader) => hinted(
+                format!(
+                    "{path} is newer than the running cluster, whose node {leader} has started \
+                     from an older copy of its disk"
+                ),
+                format!("stop all nodes and run {recover} on the voter with the newest disk"),
             ),
         }
     }
@@ -91,7 +104,7 @@ pub struct DiskStamps {
     state: Mutex<State>,
     /// Held during a write, so that the file never goes back.
     writing: Mutex<()>,
-    refusal: watch::Sender<Option<String>>,
+    refusal: watch::Sender<Option<ErrorReport>>,
 }
 
 struct State {
@@ -268,7 +281,7 @@ impl DiskStamps {
     }
 
     /// Stops the node, and returns the reason.
-    pub async fn refuse(self: &Arc<Self>, error: CopyError) -> String {
+    pub async fn refuse(self: &Arc<Self>, error: CopyError) -> ErrorReport {
         let reason = error.describe(&self.dir);
         let stamps = Arc::clone(self);
         let record = move || stamps.record_refusal(&error);
@@ -299,12 +312,12 @@ impl DiskStamps {
     }
 
     /// Returns the reason why the node must stop, if there is one.
-    pub fn refusal(&self) -> Option<String> {
+    pub fn refusal(&self) -> Option<ErrorReport> {
         self.refusal.borrow().clone()
     }
 
     /// Completes with the reason when the node must stop.
-    pub fn refused(&self) -> impl Future<Output = String> + use<> {
+    pub fn refused(&self) -> impl Future<Output = ErrorReport> + use<> {
         let mut refusal = self.refusal.subscribe();
         async move {
             loop {

@@ -7,6 +7,7 @@ use engine::BrokerId;
 use engine::DecodeError;
 use engine::group::ClusterView;
 use engine::metadata::{Controller, Image, Record, Resource};
+use error_report::{ErrorReport, ToReport, hinted};
 
 /// The state after a prefix of the metadata log. It is immutable once published.
 #[derive(Clone, Debug)]
@@ -76,11 +77,20 @@ impl State {
 
 /// The reason why records cannot be decoded.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum RecordsError {
-    #[error("cannot decode a metadata record: {0}; hint: run a newer version of klamm")]
     Record(#[from] DecodeError),
-    #[error("a metadata entry is truncated")]
     Truncated,
+}
+
+impl ToReport for RecordsError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Record(error) => hinted(error, "run a newer version of klamm")
+                .context("cannot decode a metadata record"),
+            Self::Truncated => "a metadata entry is truncated".into(),
+        }
+    }
 }
 
 /// Appends each record to `out`, with a 4-byte length prefix.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker_base::previous_broker_epoch;
 use engine::metadata::SupportedFeature;
-use error_report::ErrorReport;
+use error_report::{ErrorReport, hinted};
 use tokio::sync::Notify;
 use wire::broker_registration::request as registration;
 use wire::private::health::{DegradedReason, Demotion};
@@ -223,13 +223,14 @@ pub async fn register(
                     let reason = rejection_reason(lifecycle, code);
                     tracing::warn!(
                         error = name,
-                        why = reason,
+                        why = reason.to_string(),
                         "the controller rejected this broker's registration; retrying"
                     );
-                    lifecycle.node.lifecycle.not_ready.set(format!(
-                        "not registered: {}",
-                        ErrorReport::parse(&reason).with_detail(name)
-                    ));
+                    lifecycle
+                        .node
+                        .lifecycle
+                        .not_ready
+                        .set(format!("not registered: {}", reason.with_detail(name)));
                 }
             }
             Err(error) => {
@@ -243,7 +244,7 @@ pub async fn register(
 }
 
 /// Explains a rejected registration, with a hint for the operator where there is one.
-fn rejection_reason(lifecycle: &BrokerLifecycle, code: Option<ErrorCode>) -> String {
+fn rejection_reason(lifecycle: &BrokerLifecycle, code: Option<ErrorCode>) -> ErrorReport {
     match code {
         Some(ErrorCode::UnsupportedVersion) => {
             let supported = SupportedFeature::for_this_build();
@@ -253,24 +254,27 @@ fn rejection_reason(lifecycle: &BrokerLifecycle, code: Option<ErrorCode>) -> Str
             let state = lifecycle.node.state();
             let finalized = state.image.features().map(|(name, level)| format!("{name} {level}"));
             let finalized = finalized.collect::<Vec<_>>().join(", ");
-            format!(
-                "this version supports {supported}, but the cluster has finalized {finalized}; hint: \
-                 run a newer version of klamm"
+            hinted(
+                format!(
+                    "this version supports {supported}, but the cluster has finalized {finalized}"
+                ),
+                "run a newer version of klamm",
             )
         }
         Some(ErrorCode::DuplicateBrokerRegistration) => {
             "another process is registered with this node.id and a different data directory, or a \
              copy of this one"
-                .to_owned()
+                .into()
         }
         Some(ErrorCode::InvalidRegistration)
             if lifecycle.node.state().settings.broker.is_controller_only() =>
         {
-            "a dedicated controller cannot hold replicas; hint: set \
-             process.roles=broker,controller, drain the node, and try again"
-                .to_owned()
+            hinted(
+                "a dedicated controller cannot hold replicas",
+                "set process.roles=broker,controller, drain the node, and try again",
+            )
         }
-        code => code.map_or("an unknown error", ErrorCode::text).to_owned(),
+        code => code.map_or("an unknown error", ErrorCode::text).into(),
     }
 }
 

@@ -21,6 +21,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use error_report::{ErrorReport, ToReport, hinted};
 
 use super::codec::{Codec, MalformedData};
 use super::proposal::{Entry, LogId};
@@ -72,30 +73,55 @@ impl FileKind {
 
 /// The error from reading the quorum's files.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum StoreError {
-    #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    #[error("{path}: corrupt, or not a Klamm metadata file; hint: {REPAIR}")]
     BadMagic { path: PathBuf },
-    #[error(
-        "{path}: format {found}, but this version supports up to {VERSION}; hint: run a newer \
-         version of klamm"
-    )]
     UnsupportedVersion { path: PathBuf, found: u32 },
-    #[error("{path}: checksum mismatch; hint: {REPAIR}")]
     ChecksumMismatch { path: PathBuf },
-    #[error("{path}: entries from {next} on are missing or corrupt; hint: {REPAIR}")]
     Truncated { path: PathBuf, next: u64 },
-    #[error("{path}: entry {index} at byte {position} is corrupt; hint: {REPAIR}")]
     CorruptEntry { path: PathBuf, index: u64, position: usize },
-    #[error(
-        "{path}: quorum recovery was interrupted; hint: run `klamm cluster recover --data-dir {}` \
-         again",
-        path.parent().unwrap_or(path).display()
-    )]
     RecoveryInterrupted { path: PathBuf },
-    #[error("{path}: {source}; hint: run a newer version of klamm")]
     Unreadable { path: PathBuf, source: MalformedData },
+}
+
+impl ToReport for StoreError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Io { path, source } => format!("{}: {source}", path.display()).into(),
+            Self::BadMagic { path } => {
+                hinted(format!("{}: corrupt, or not a Klamm metadata file", path.display()), REPAIR)
+            }
+            Self::UnsupportedVersion { path, found } => hinted(
+                format!(
+                    "{}: format {found}, but this version supports up to {VERSION}",
+                    path.display()
+                ),
+                "run a newer version of klamm",
+            ),
+            Self::ChecksumMismatch { path } => {
+                hinted(format!("{}: checksum mismatch", path.display()), REPAIR)
+            }
+            Self::Truncated { path, next } => hinted(
+                format!("{}: entries from {next} on are missing or corrupt", path.display()),
+                REPAIR,
+            ),
+            Self::CorruptEntry { path, index, position } => hinted(
+                format!("{}: entry {index} at byte {position} is corrupt", path.display()),
+                REPAIR,
+            ),
+            Self::RecoveryInterrupted { path } => hinted(
+                format!("{}: quorum recovery was interrupted", path.display()),
+                format!(
+                    "run `klamm cluster recover --data-dir {}` again",
+                    path.parent().unwrap_or(path).display()
+                ),
+            ),
+            Self::Unreadable { path, source } => {
+                hinted(format!("{}: {source}", path.display()), "run a newer version of klamm")
+            }
+        }
+    }
 }
 
 /// Prefixes `body` with the magic, version and checksum, for a whole file or the log's header.

@@ -1,10 +1,11 @@
 //! Tracks the active controller, as far as this node knows.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use engine::BrokerId;
+use error_report::ErrorReport;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{Instant, RaftMetrics};
@@ -32,7 +33,12 @@ pub struct Leadership {
     pub since: Duration,
     /// The reason why this node has stopped participating: its disk failed, or the quorum was
     /// recovered without it. It does not recover without a restart.
-    pub failure: Option<Arc<str>>,
+    pub failure: Option<ErrorReport>,
+}
+
+/// openraft keeps only the text of the state machine's errors.
+pub(super) fn report_of(error: &impl std::error::Error) -> ErrorReport {
+    ErrorReport::from_wire(&error.to_string())
 }
 
 impl Leadership {
@@ -47,7 +53,7 @@ impl Leadership {
         // openraft also reports that it has stopped if its state machine has failed.
         let is_requested = core.log.writer().is_closing();
         let failure = failure.filter(|fatal| !(is_requested && matches!(fatal, Fatal::Stopped)));
-        let failure = failure.map(|fatal| fatal.to_string().into());
+        let failure = failure.map(report_of);
         let failure = core.lineage_store.superseded_reason().or(failure);
         let leader = if core.has_leader_contact() {
             if is_running { metrics.current_leader.map(broker_id_of) } else { None }

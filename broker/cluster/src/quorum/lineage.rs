@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use error_report::{ErrorReport, hinted};
 use openraft::async_runtime::watch::WatchReceiver;
 use wire::Uuid;
 use world::tasks::blocking;
@@ -211,16 +212,19 @@ impl LineageStore {
     }
 
     /// Returns the error to report if this node's lineage is superseded.
-    pub(super) fn superseded_reason(&self) -> Option<Arc<str>> {
+    pub(super) fn superseded_reason(&self) -> Option<ErrorReport> {
         if !self.is_superseded.get() {
             return None;
         }
         let id = self.successor.get()?;
-        let reason = format!(
-            "node {id} reports that the quorum was recovered, and this node's metadata predates \
-             the recovery; hint: restart this node to move the old metadata aside and rejoin"
+        let reason = hinted(
+            format!(
+                "node {id} reports that the quorum was recovered, and this node's metadata \
+                 predates the recovery"
+            ),
+            "restart this node to move the old metadata aside and rejoin",
         );
-        Some(reason.into())
+        Some(reason)
     }
 
     /// Adopts another lineage. Call it before storing any of that lineage's data.

@@ -64,6 +64,7 @@ use broker_base::peer::PeerConnector;
 use bytes::Bytes;
 use config::BrokerConfig;
 use engine::BrokerId;
+use error_report::{ErrorReport, ToReport};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use openraft::raft::ClientWriteResponse;
@@ -114,11 +115,19 @@ const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The error from opening the quorum.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum OpenQuorumError {
-    #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("{0}")]
-    Raft(String),
+    Raft(ErrorReport),
+}
+
+impl ToReport for OpenQuorumError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Store(error) => error.to_report(),
+            Self::Raft(error) => error.to_report(),
+        }
+    }
 }
 
 /// This node's part in the quorum, as a voter or a potential voter. Used on the control thread, and
@@ -299,9 +308,10 @@ impl Quorum {
             Rc::clone(&lineage_store),
         );
         let config = config(&identity.cluster_id).validate();
-        let config = Arc::new(config.map_err(|error| OpenQuorumError::Raft(error.to_string()))?);
+        let config =
+            Arc::new(config.map_err(|error| OpenQuorumError::Raft(error.to_string().into()))?);
         let raft = Raft::new(id, config, network.clone(), log.clone(), state_machine).await;
-        let raft = raft.map_err(|error| OpenQuorumError::Raft(error.to_string()))?;
+        let raft = raft.map_err(|error| OpenQuorumError::Raft(leadership::report_of(&error)))?;
         let core = Core {
             world,
             peers,

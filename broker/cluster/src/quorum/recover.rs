@@ -18,6 +18,7 @@ use bytes::Bytes;
 use config::{Properties, Settings};
 use engine::BrokerId;
 use engine::metadata::{Image, Record};
+use error_report::{ErrorReport, ToReport, hinted};
 use openraft::EntryPayload;
 use wire::Uuid;
 use world::{Disk, OpenMode, World};
@@ -31,21 +32,15 @@ use super::transport::{broker_id_of, raft_id};
 
 /// The error of a quorum recovery.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum RecoverError {
     /// The path is not a data directory, or is in use.
-    #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// The metadata cannot be read.
-    #[error("{0}")]
-    Store(String),
+    Store(ErrorReport),
     /// The directory has no metadata.
-    #[error(
-        "{0} holds no metadata: its broker was not a voter, or the disk is new; hint: recover on \
-         the broker that reports the loss of a majority"
-    )]
     NoMetadata(PathBuf),
     /// An I/O operation on the quorum's files failed.
-    #[error("{path}: {source}; hint: run it again, nothing is lost")]
     Io {
         /// The quorum's directory.
         path: PathBuf,
@@ -54,15 +49,34 @@ pub enum RecoverError {
     },
 }
 
+impl ToReport for RecoverError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::DataDir(error) => error.to_report(),
+            Self::Store(error) => error.to_report(),
+            Self::NoMetadata(path) => hinted(
+                format!(
+                    "{} holds no metadata: its broker was not a voter, or the disk is new",
+                    path.display()
+                ),
+                "recover on the broker that reports the loss of a majority",
+            ),
+            Self::Io { path, source } => {
+                hinted(format!("{}: {source}", path.display()), "run it again, nothing is lost")
+            }
+        }
+    }
+}
+
 impl From<StoreError> for RecoverError {
     fn from(error: StoreError) -> Self {
-        Self::Store(error.to_string())
+        Self::Store(error.to_report())
     }
 }
 
 impl From<RecordsError> for RecoverError {
     fn from(error: RecordsError) -> Self {
-        Self::Store(error.to_string())
+        Self::Store(error.to_report())
     }
 }
 

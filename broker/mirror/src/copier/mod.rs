@@ -227,7 +227,7 @@ impl Copier {
             };
             drop(refresh);
             pause = if result.is_ok() { REFRESH_BACKOFF } else { FAILURE_BACKOFF };
-            self.refresh_error.replace(result.err().map(|problem| problem.message));
+            self.refresh_error.replace(result.err().map(|problem| problem.message.to_string()));
             if self.refresh_error.borrow().is_some() {
                 self.source.take();
                 self.refresh_due.notify_one();
@@ -309,7 +309,7 @@ impl Copier {
         for entry in self.entries.borrow_mut().values_mut().filter(|entry| is_due(entry)) {
             match described.get(&*entry.topic).map(|topic| &topic.settings) {
                 Some(SourceSettings::Failed(cause)) => {
-                    entry.error = Some(cause.clone());
+                    entry.error = Some(cause.to_string());
                     self.refresh_due.notify_one();
                 }
                 Some(settings) => entry.compaction = Some(SourceCompaction::of(settings)),

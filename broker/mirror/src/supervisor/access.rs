@@ -9,6 +9,7 @@ use client::admin::{AclFilter, Operation, ResourceType};
 use client::mirror_source::{GroupListing, MirrorSource, SettingsKind, is_denied};
 use engine::metadata::{AclSync, FormerMirror, GroupSync, Record, SourceAcls, SourceGroupSettings};
 use engine::mirror::{Area, NameKind, Pass};
+use error_report::hinted;
 use wire::ErrorCode;
 use wire::acl::CLUSTER_NAME;
 use wire::mirror::{Problem, ProblemReason, SourceSettings};
@@ -174,7 +175,11 @@ impl Supervisor {
         let not_copied = |cause: String| Problem::new(ProblemReason::AclsNotCopied, cause);
         self.check_may_alter_cluster().map_err(not_copied)?;
         if !self.node.security.config.has_authorizer() {
-            return Err(not_copied("this cluster does not enforce ACLs; hint: turn on authorization, or do not copy ACLs".to_owned()));
+            let cause = hinted(
+                "this cluster does not enforce ACLs",
+                "turn on authorization, or do not copy ACLs",
+            );
+            return Err(Problem::new(ProblemReason::AclsNotCopied, cause));
         }
         let acls = source
             .admin()

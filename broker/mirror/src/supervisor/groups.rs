@@ -13,6 +13,7 @@ use engine::mirror::{
     Progress, SourceLog, Watched,
 };
 use engine::{BrokerId, Offset, TopicPartition};
+use error_report::{ToReport, hinted};
 use futures_util::future::join_all;
 use wire::mirror::{Drift, Problem, ProblemReason};
 use wire::ownership::{Change, ObjectKind};
@@ -77,15 +78,18 @@ struct Import {
     positions: Vec<(TopicPartition, Position)>,
 }
 
-fn not_copied(group: &str, cause: impl std::fmt::Display) -> Problem {
-    Problem::new(ProblemReason::GroupsNotCopied, format_args!("group {group}: {cause}"))
+fn not_copied(group: &str, cause: impl ToReport) -> Problem {
+    Problem::new(
+        ProblemReason::GroupsNotCopied,
+        cause.to_report().context(format_args!("group {group}")),
+    )
 }
 
 fn waiting_for(reason: ProblemReason, name: impl std::fmt::Display) -> Problem {
     let message = format!(
         "all offsets wait for {name}, which may have records that were written before them"
     );
-    Problem { reason, message }
+    Problem::new(reason, message)
 }
 
 impl Supervisor {
@@ -277,12 +281,14 @@ impl Supervisor {
             let mut offsets = offsets.unwrap_or_default();
             offsets.retain(|name, _| self.should_copy(&name.topic) && is_chosen(&name.topic));
             let Some(first) = offsets.keys().next() else { continue };
-            let message = format!(
-                "group {id} would start anew in {} partition(s), as in {first}; hint: add it to the mirror's groups",
-                offsets.len()
+            let message = hinted(
+                format!(
+                    "group {id} would start anew in {} partition(s), as in {first}",
+                    offsets.len()
+                ),
+                "add it to the mirror's groups",
             );
-            pass.items
-                .insert(id, vec![Problem { reason: ProblemReason::GroupNotMirrored, message }]);
+            pass.items.insert(id, vec![Problem::new(ProblemReason::GroupNotMirrored, message)]);
         }
         self.report_pass(Area::OtherGroups, Ok(pass));
     }
@@ -428,11 +434,14 @@ impl Supervisor {
                 Some(result) if result.error_code == ErrorCode::UnstableOffsetCommit.number() => {
                     let message =
                         format!("group {id} waits for an open transaction on this cluster to end");
-                    Some(Problem { reason: ProblemReason::CatchingUp, message })
+                    Some(Problem::new(ProblemReason::CatchingUp, message))
                 }
-                Some(result) if result.error_code == ErrorCode::GroupIdNotFound.number() => Some(
-                    not_copied(&id, "it has another type on this cluster; hint: delete it here"),
-                ),
+                Some(result) if result.error_code == ErrorCode::GroupIdNotFound.number() => {
+                    Some(not_copied(
+                        &id,
+                        hinted("it has another type on this cluster", "delete it here"),
+                    ))
+                }
                 Some(result) if result.error_code != 0 => {
                     Some(not_copied(&id, error_name(result.error_code)))
                 }
@@ -442,9 +451,7 @@ impl Supervisor {
                     group.drift = drift.ok().flatten().unwrap_or_default();
                     let message =
                         format!("group {id} has run on this cluster, and keeps its offsets");
-                    result
-                        .is_local
-                        .then_some(Problem { reason: ProblemReason::GroupRunsHere, message })
+                    result.is_local.then_some(Problem::new(ProblemReason::GroupRunsHere, message))
                 }
             };
         }

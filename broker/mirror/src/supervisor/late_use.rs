@@ -10,6 +10,7 @@ use client::mirror_source::{MirrorSource, Position, TopicListing};
 use engine::Offset;
 use engine::metadata::{Image, MirrorLink};
 use engine::mirror::PartitionLag;
+use error_report::hinted;
 use wire::mirror::{MirrorState, Problem, ProblemReason};
 
 use super::Supervisor;
@@ -180,10 +181,11 @@ impl Supervisor {
             if let Some(topic) =
                 topics.find(|topic| has_moved || self.has_moved(image, topic) || is_moving(topic))
             {
-                let message = format!(
-                    "group {id} reads {topic}, and still has members in the source; hint: move them to this cluster"
+                let message = hinted(
+                    format!("group {id} reads {topic}, and still has members in the source"),
+                    "move them to this cluster",
                 );
-                consumers.push(Problem { reason: ProblemReason::ConsumersOnSource, message });
+                consumers.push(Problem::new(ProblemReason::ConsumersOnSource, message));
             }
         }
         self.report(|status| status.consumers = consumers);

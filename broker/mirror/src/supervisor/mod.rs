@@ -176,7 +176,7 @@ impl Supervisor {
         let mut reasons = BTreeSet::new();
         for Problem { reason, message } in status.problems() {
             if reasons.insert(reason) && !reason.is_wait() && !status.logged.contains(&reason) {
-                tracing::warn!(mirror = %self.name, reason = reason.name(), cause = ?message, "the mirror has a problem");
+                tracing::warn!(mirror = %self.name, reason = reason.name(), cause = message.to_string(), "the mirror has a problem");
             }
         }
         status.logged = reasons;

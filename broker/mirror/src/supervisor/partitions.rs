@@ -187,11 +187,11 @@ impl Supervisor {
                 {
                     (Some(source), _) if link.is_from(source.id) => (
                         source.partitions.len(),
-                        SourceLog::Unknown("the source does not list it".to_owned()),
+                        SourceLog::Unknown("the source does not list it".into()),
                     ),
                     (Some(_), _) => {
                         listing.metadata.topics.remove(&*topic.name);
-                        (0, SourceLog::Unknown(StopReason::SourceRecreated.meaning().to_owned()))
+                        (0, SourceLog::Unknown(StopReason::SourceRecreated.meaning().into()))
                     }
                     (None, Some(error)) => (0, SourceLog::Unknown(explain(error))),
                     (None, None) => (0, SourceLog::Deleted),

@@ -12,6 +12,7 @@ use client::admin::schemas::RegistryErrorKind;
 use client::remote_registry::RemoteRegistry;
 use client::{Admin, Cluster, ClusterOptions};
 use engine::mirror::{Area, Pass};
+use error_report::{ErrorReport, ToReport};
 use futures_util::future::join_all;
 use schemas::registry::import::{
     Contents, end_of_import, follow_deletions, list, read_subject, write,
@@ -39,8 +40,8 @@ struct Subject {
     read: Arc<Contents>,
     /// What this registry has got without an error.
     written: Arc<Contents>,
-    read_error: Option<String>,
-    write_errors: Vec<String>,
+    read_error: Option<ErrorReport>,
+    write_errors: Vec<ErrorReport>,
 }
 
 /// The two registries, and the progress of each subject.
@@ -53,13 +54,13 @@ struct SchemaCopy<'a> {
     has_last_id: bool,
 }
 
-fn not_copied(cause: impl std::fmt::Display) -> Problem {
+fn not_copied(cause: impl ToReport) -> Problem {
     Problem::new(ProblemReason::SchemasNotCopied, cause)
 }
 
 impl SchemaCopy<'_> {
     /// Returns when either registry fails as a whole.
-    async fn run(&mut self) -> Result<(), String> {
+    async fn run(&mut self) -> Result<(), ErrorReport> {
         let clock = &self.supervisor.node.world.clock;
         loop {
             let pass = Box::pin(self.pass()).await?;
@@ -73,12 +74,12 @@ impl SchemaCopy<'_> {
         }
     }
 
-    async fn pass(&mut self) -> Result<Pass, String> {
+    async fn pass(&mut self) -> Result<Pass, ErrorReport> {
         let started_at = self.supervisor.node.now().tick;
         self.has_last_id = true;
         self.supervisor.hold_registry(&self.local, self.max_id()).await?;
-        let (mut names, settings) =
-            list(&async |target: &str| self.source.get(target).await).await?;
+        let listed = list(&async |target: &str| self.source.get(target).await).await;
+        let (mut names, settings) = listed.map_err(|error| error.to_report())?;
         names.sort();
         self.subjects
             .retain(|name, _| name == REGISTRY_SETTINGS || names.binary_search(name).is_ok());
@@ -143,7 +144,7 @@ impl SchemaCopy<'_> {
             });
             for (name, result) in names.iter().zip(join_all(reads).await) {
                 let subject = self.subjects.entry(name.clone()).or_default();
-                subject.read_error = result.as_ref().err().cloned();
+                subject.read_error = result.as_ref().err().map(ToReport::to_report);
                 if let Ok(contents) = result {
                     subject.read = Arc::new(contents);
                     Box::pin(self.write(name)).await;
@@ -160,7 +161,7 @@ impl SchemaCopy<'_> {
                 supervisor.mirror.actor(),
                 local.registry(method, target, body),
             );
-            response.await.map_err(|error| error.to_string())
+            response.await.map_err(|error| error.to_report())
         };
         let mut changes = subject.read.changed_since(&subject.written);
         if !subject.write_errors.is_empty() {

@@ -10,6 +10,7 @@ use client::mirror_source::{DescribedSettings, MirrorSource, SettingsKind};
 use engine::TopicId;
 use engine::metadata::{Record, SourceAcls, SourceTopic, TopicSync};
 use engine::mirror::{Area, NameKind, Pass};
+use error_report::hinted;
 use wire::mirror::{Problem, ProblemReason};
 
 use super::access::AccessState;
@@ -84,7 +85,7 @@ impl Supervisor {
                     "topic {} is no longer in the source; its copy stays, and may lack the last records",
                     topic.name
                 );
-                let deleted = Problem { reason: ProblemReason::SourceTopicDeleted, message };
+                let deleted = Problem::new(ProblemReason::SourceTopicDeleted, message);
                 pass.items.entry(topic.name.to_string()).or_insert(vec![deleted]);
             }
         }
@@ -107,8 +108,10 @@ impl Supervisor {
             }
         }
         if listing.names().is_empty() && linked().next().is_none() {
-            let cause =
-                "no topic matches; hint: check the patterns, and that the source allows Describe";
+            let cause = hinted(
+                "no topic matches",
+                "check the patterns, and that the source allows Describe",
+            );
             pass.gaps.push(Problem::new(ProblemReason::TopicNotMirrored, cause));
         }
         Ok(pass)

@@ -6,6 +6,7 @@ use broker_base::metadata::State;
 use broker_cluster::node::Node;
 use config::{Properties, Settings};
 use engine::metadata::{Controller, Resource};
+use error_report::ToReport;
 use storage::sealed;
 
 use super::error::StartError;
@@ -54,7 +55,7 @@ pub(super) fn check(node: &Node, state: &State, data_dir: &Path) -> Result<(), S
         let changed = stored.iter().filter(|(key, value)| current.get(*key) != Some(value));
         let changed: Vec<_> = changed.map(|(key, value)| format!("{key}={value}")).collect();
         return Err(StartError::ShorterRetention {
-            refusal: refusal.to_string(),
+            refusal: refusal.to_report(),
             previous: changed.join(", "),
         });
     }

@@ -33,6 +33,7 @@ use broker_replicas::log_manager::LogManager;
 use broker_replicas::replica_manager::ReplicaManager;
 use broker_replicas::router::Router;
 use config::Settings;
+use error_report::{ErrorReport, hinted};
 use storage::Checkpoint;
 use tokio::sync::mpsc;
 use world::clock::LocalFuture;
@@ -142,7 +143,7 @@ impl Broker {
 }
 
 /// Completes with the reason when the disk fails or turns out to be a copy, or an essential task panics.
-fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
+fn failed(logs: &Arc<LogManager>) -> impl Future<Output = ErrorReport> + use<> {
     let (leaderships, failure) = (logs.node.leaderships(), logs.disk_failure.clone());
     let supervisor = logs.node.supervisor.clone();
     let refused = logs.node.disk.refused();
@@ -157,7 +158,7 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
                 if let Some(logs) = logs.upgrade() {
                     logs.mark_unclean_if_disk_failed();
                 }
-                format!("this broker's disk has failed: {reason}")
+                format!("this broker's disk has failed: {reason}").into()
             }
             reason = refused => reason,
             task = supervisor.failed() => panic_reason(task),
@@ -165,16 +166,19 @@ fn failed(logs: &Arc<LogManager>) -> impl Future<Output = String> + use<> {
     }
 }
 
-fn panic_reason(task: &str) -> String {
-    format!(
-        "an essential task has panicked: {task}; hint: restart the broker, and report the panic in its log as a bug"
+fn panic_reason(task: &str) -> ErrorReport {
+    hinted(
+        format!("an essential task has panicked: {task}"),
+        "restart the broker, and report the panic in its log as a bug",
     )
 }
 
-async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> String {
+async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> ErrorReport {
     loop {
         if let Some(reason) = &leaderships.borrow_and_update().failure {
-            return format!("this broker stopped participating in the metadata quorum: {reason}");
+            return reason
+                .clone()
+                .context("this broker stopped participating in the metadata quorum");
         }
         if leaderships.changed().await.is_err() {
             // The broker is shutting down.
@@ -247,7 +251,7 @@ impl RunningBroker {
     }
 
     /// Completes with the reason when the disk or an essential task has failed, and the broker must exit.
-    pub fn failed(&self) -> impl Future<Output = String> + use<> {
+    pub fn failed(&self) -> impl Future<Output = ErrorReport> + use<> {
         failed(&self.logs)
     }
 

@@ -15,6 +15,7 @@ use broker_cluster::quorum::{self, Recovery};
 use broker_replicas::log_manager::journal;
 use config::{BrokerConfig, Restore};
 use engine::BrokerId;
+use error_report::ToReport;
 use storage::LogDir;
 use storage::journal::JournalDamage;
 use wire::Uuid;
@@ -223,8 +224,10 @@ fn make_clone(
         first => {
             let address = first.map(|it| format!("{}:{}", it.host, it.port)).unwrap_or_default();
             let voter = (BrokerId(broker.node_id), address);
-            data_dir = Recovery::make_clone(world, data_dir, voter, &cluster_id)
-                .map_err(|error| StartError::Metadata(format!("cannot start a clone: {error}")))?;
+            data_dir =
+                Recovery::make_clone(world, data_dir, voter, &cluster_id).map_err(|error| {
+                    StartError::Metadata(error.to_report().context("cannot start a clone"))
+                })?;
         }
     }
     let original = data_dir.cluster_id.clone();

@@ -30,6 +30,7 @@ use broker_transfer::readiness::Readiness;
 use broker_transfer::{replication, watchdog};
 use config::Settings;
 use engine::BrokerId;
+use error_report::hinted;
 use world::{Bucket, TaskSupervisor, World};
 
 use super::listeners::{advertised, bind, bind_http};
@@ -432,12 +433,18 @@ async fn check_file_copy(
             tracing::warn!(path = %dir.display(), %error, "cannot mark the log for its repair");
         }
     }
-    Err(StartError::Copy(format!(
-        "{dir} was copied file by file while its broker ran, so {} of its logs do not match their \
-         checkpoints, including {first}; hint: run `klamm repair log {dir}` to keep the records that \
-         the copy has; take backups as volume snapshots, or from a stopped broker",
-        damaged.len(),
-        dir = logs.log_dir.path().display(),
+    Err(StartError::Copy(hinted(
+        format!(
+            "{dir} was copied file by file while its broker ran, so {} of its logs do not match \
+             their checkpoints, including {first}",
+            damaged.len(),
+            dir = logs.log_dir.path().display()
+        ),
+        format!(
+            "run `klamm repair log {dir}` to keep the records that the copy has; take backups \
+             as volume snapshots, or from a stopped broker",
+            dir = logs.log_dir.path().display()
+        ),
     )))
 }
 

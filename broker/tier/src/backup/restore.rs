@@ -19,6 +19,7 @@ use broker_cluster::controller::ActiveController;
 use engine::TopicId;
 use engine::metadata::{Image, RestoreSource, RestoredTopic};
 use engine::tier::{ManifestPointer, partition_prefix};
+use error_report::hinted;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use world::Bucket;
 use world::bucket::BucketError;
@@ -176,13 +177,17 @@ impl Backup {
         let marker = format!("{}lost", partition_prefix(id.topic, id.index));
         let topic = image.topic_by_id(id.topic).map_or("", |topic| &topic.name);
         match self.requests.get(marker.clone()).await {
-            Err(BucketError::NotFound(_)) => Err(BucketError::Refused(format!(
-                "{topic}-{} was uploaded up to offset {} but has no usable manifest; hint: restore \
-                 the object {}, or create an object named {marker} to restore the partition empty \
-                 and delete its remaining objects (both names are relative to klamm.tier.bucket)",
-                id.index,
-                known_pointer.end,
-                key(id, &known_pointer.name())
+            Err(BucketError::NotFound(_)) => Err(BucketError::Refused(hinted(
+                format!(
+                    "{topic}-{} was uploaded up to offset {} but has no usable manifest",
+                    id.index, known_pointer.end
+                ),
+                format!(
+                    "restore the object {}, or create an object named {marker} to restore the \
+                     partition empty and delete its remaining objects (both names are relative \
+                     to klamm.tier.bucket)",
+                    key(id, &known_pointer.name())
+                ),
             ))),
             result => result.map(drop),
         }

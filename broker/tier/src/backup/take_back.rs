@@ -57,7 +57,8 @@ impl Backup {
         let taken = active_controller
             .control
             .decide(move |controller| controller.incarnations().take_back(&source));
-        let taken = taken.await.map_err(|error| BucketError::Unavailable(error.to_string()))?;
+        let taken =
+            taken.await.map_err(|error| BucketError::Unavailable(error.to_string().into()))?;
         for topic in taken.map_err(|error| SnapshotError::Unusable(error.to_string()))? {
             tracing::warn!(%topic, "took back a topic, or its partitions or retention, from the bucket");
         }
@@ -94,7 +95,7 @@ impl Backup {
         let found = stream::iter(forgotten).map(&lookup).buffer_unordered(MAX_CONCURRENT_LOOKUPS);
         let found: Vec<_> = found.try_collect().await.map_err(|error| match error {
             RemoteReadError::Bucket(error) => error,
-            error => BucketError::Unavailable(error.to_string()),
+            error => BucketError::Unavailable(error.to_string().into()),
         })?;
         let manifest_pointers: BTreeMap<_, _> = found.into_iter().flatten().collect();
         Ok(RestoreSource { image: previous, manifest_pointers })

@@ -167,7 +167,8 @@ impl Collector {
                 .control
                 .decide(move |controller| use_of_topic_objects(controller.image, id))
                 .await;
-            let usage = usage.map_err(|error| BucketError::Unavailable(error.to_string()))?;
+            let usage =
+                usage.map_err(|error| BucketError::Unavailable(error.to_string().into()))?;
             if usage == ObjectUse::Referenced {
                 self.abort_old_uploads(id, UPLOAD_AGE_MAX).await;
                 continue;

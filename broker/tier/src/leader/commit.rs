@@ -23,8 +23,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) enum ManifestCommitError {
     /// The controller rejected the commit, for example because the leader or the pointer has
     /// changed.
-    #[error("the controller rejected the manifest commit: {}", ErrorReport::parse(reason).with_detail(code.name()))]
-    Rejected { code: ErrorCode, reason: String },
+    #[error("the controller rejected the manifest commit: {}", reason.clone().with_detail(code.name()))]
+    Rejected { code: ErrorCode, reason: ErrorReport },
     /// The commit may still take effect. The metadata is authoritative.
     #[error("no response from the controller; the manifest may or may not be committed")]
     OutcomeUnknown,
@@ -47,7 +47,8 @@ pub(super) async fn commit(
                 Some(ErrorCode::NotController | ErrorCode::KafkaStorageError) => {}
                 code => {
                     let code = code.unwrap_or(ErrorCode::UnknownServerError);
-                    let reason = response.error_message.as_deref().unwrap_or_default().to_owned();
+                    let reason =
+                        ErrorReport::from_wire(&response.error_message.unwrap_or_default());
                     return Err(ManifestCommitError::Rejected { code, reason });
                 }
             },

@@ -21,7 +21,6 @@ use engine::tier::{
     Chunk, Manifest, ManifestPointer, ObjectKind, ObjectName, RemoteSegment, RetentionAction,
 };
 use engine::{LeaderEpoch, Offset};
-use error_report::ErrorReport;
 use storage::{CompactError, ReadError};
 use wire::ErrorCode;
 use world::bucket::{BucketError, Condition};
@@ -293,9 +292,7 @@ impl<'a> ManifestDraft<'a> {
         };
         if !self.manifest.is_first_chunk_expired(self.start, *local_only_bytes, config, now_ms) {
             let (from, to) = (chunk.base, chunk.end - 1);
-            let mut report = ErrorReport::parse(&error);
-            report.message += &format!(", which lists the segments for offsets {from} to {to}");
-            let reason = report.to_string();
+            let reason = format!("{error}, which lists the segments for offsets {from} to {to}");
             return Err(BucketError::NotFound(reason));
         }
         // Orphan cleanup will find the chunk's segments.

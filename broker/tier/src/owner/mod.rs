@@ -22,6 +22,7 @@ use broker_cluster::node::Node;
 use bytes::Bytes;
 use engine::metadata::ClusterIncarnation;
 use engine::tier::deletion::BucketState;
+use error_report::{ErrorReport, hinted};
 use wire::Uuid;
 use world::bucket::{BucketError, Condition};
 use world::sync::lock;
@@ -50,7 +51,7 @@ pub(super) async fn cluster_id(bucket: &dyn world::Bucket) -> Result<String, Buc
 
 fn parse(object: &[u8]) -> Result<Owner, BucketError> {
     Owner::decode(object)
-        .ok_or_else(|| BucketError::Refused(format!("the object {KEY} cannot be read")))
+        .ok_or_else(|| BucketError::Refused(format!("the object {KEY} cannot be read").into()))
 }
 
 /// Starts the cluster's first incarnation if that is possible.
@@ -71,15 +72,18 @@ pub(crate) async fn start_first_incarnation(active_controller: &ActiveController
 }
 
 /// Whether the user allows an unconditional takeover from `owner`, on a store that rejects the current ETag.
-fn confirm_takeover(node: &Node, owner: ClusterIncarnation) -> Result<(), String> {
+fn confirm_takeover(node: &Node, owner: ClusterIncarnation) -> Result<(), ErrorReport> {
     let id = owner.id.to_string();
     if node.state().settings.broker.tier_takeover.as_ref() == Some(&id) {
         return Ok(());
     }
-    Err(format!(
-        "the store rejects If-Match even with the current ETag, so the bucket cannot be taken over \
-         safely; hint: make sure that no broker of the previous cluster will run again, then set \
-         klamm.tier.takeover={id}"
+    Err(hinted(
+        "the store rejects If-Match even with the current ETag, so the bucket cannot be taken \
+         over safely",
+        format!(
+            "make sure that no broker of the previous cluster will run again, then set \
+             klamm.tier.takeover={id}"
+        ),
     ))
 }
 
@@ -169,7 +173,7 @@ impl BucketOwner {
     pub(super) async fn claim(&self, node: &Node) -> Result<Owner, BucketError> {
         let incarnation = node.state().image.incarnation();
         let incarnation = incarnation.ok_or_else(|| {
-            BucketError::Unavailable("the cluster has not claimed its bucket yet".to_owned())
+            BucketError::Unavailable("the cluster has not claimed its bucket yet".into())
         })?;
         if let Some(reason) = node.disk.refusal() {
             return Err(BucketError::Refused(reason));
@@ -232,12 +236,15 @@ impl BucketOwner {
         // same bytes.
         match self.requests.put(KEY.to_owned(), owner, Condition::Absent).await {
             Err(BucketError::Conflict(_)) => Ok(()),
-            Ok(()) => Err(BucketError::Refused(format!(
+            Ok(()) => Err(BucketError::Refused(hinted(
                 "the object store ignores conditional writes, so the previous cluster would not \
-                 detect that the bucket has a new owner; hint: make sure that its brokers never \
-                 run again and confirm with klamm.tier.takeover={}, or inspect the data with \
-                 klamm.tier.restore=read-only",
-                incarnation.id
+                 detect that the bucket has a new owner",
+                format!(
+                    "make sure that its brokers never run again and confirm with \
+                     klamm.tier.takeover={}, or inspect the data with \
+                     klamm.tier.restore=read-only",
+                    incarnation.id
+                ),
             ))),
             Err(error) => Err(error),
         }
@@ -250,7 +257,7 @@ impl BucketOwner {
         claim: Claim,
     ) -> Result<Owner, BucketError> {
         let claimed = self.try_claim(node, incarnation, claim).await?;
-        if let Some(reason) = self.set_fence(claimed.as_ref().err().cloned()) {
+        if let Some(reason) = self.set_fence(claimed.as_ref().err().map(ToString::to_string)) {
             tracing::error!(why = reason, "uploads to and deletions from the bucket are suspended");
         }
         claimed.map_err(BucketError::Refused)
@@ -261,7 +268,7 @@ impl BucketOwner {
         node: &Node,
         incarnation: ClusterIncarnation,
         claim: Claim,
-    ) -> Result<Result<Owner, String>, BucketError> {
+    ) -> Result<Result<Owner, ErrorReport>, BucketError> {
         let (cluster_id, since_ms) = (node.cluster_id.to_string(), self.requests.clock.wall_ms());
         let previous = Some(match claim {
             Claim::Restore(Some(source)) => vec![source.id],
@@ -278,9 +285,12 @@ impl BucketOwner {
                         && let Some(snapshot) =
                             self.snapshots.successor_snapshot(node, incarnation).await?
                     {
-                        return Ok(Err(format!(
-                            "the bucket has no owner, but {snapshot} shows that a later instance of this cluster has \
-                             taken over its topics; hint: {CONTINUE_HINT}"
+                        return Ok(Err(hinted(
+                            format!(
+                                "the bucket has no owner, but {snapshot} shows that a later \
+                                 instance of this cluster has taken over its topics"
+                            ),
+                            CONTINUE_HINT,
                         )));
                     }
                     Condition::Absent
@@ -302,9 +312,13 @@ impl BucketOwner {
                         if self.read_owner().await? != stored {
                             continue;
                         }
-                        ownership = Ownership::Foreign(format!(
-                            "this cluster has owned the bucket before, and it was then given to another instance; hint: \
-                             stop these brokers; if the other instance no longer exists, remove the object {KEY}"
+                        ownership = Ownership::Foreign(hinted(
+                            "this cluster has owned the bucket before, and it was then given to \
+                             another instance",
+                            format!(
+                                "stop these brokers; if the other instance no longer exists, \
+                                 remove the object {KEY}"
+                            ),
                         ));
                     }
                     match (ownership, stored) {
@@ -334,6 +348,8 @@ impl BucketOwner {
                 Err(error) => return Err(error),
             }
         }
-        Err(BucketError::Unavailable(format!("repeated write conflicts on the object {KEY}")))
+        Err(BucketError::Unavailable(
+            format!("repeated write conflicts on the object {KEY}").into(),
+        ))
     }
 }

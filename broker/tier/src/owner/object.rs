@@ -10,6 +10,7 @@
 
 use bytes::Bytes;
 use engine::metadata::ClusterIncarnation;
+use error_report::{ErrorReport, hinted};
 use wire::Uuid;
 
 use crate::requests::OWNER_KEY as KEY;
@@ -43,7 +44,7 @@ pub(super) enum Ownership {
     /// An earlier incarnation of this cluster owns the bucket.
     PreviousIncarnation,
     /// The bucket must not be claimed, for this reason.
-    Foreign(String),
+    Foreign(ErrorReport),
 }
 
 impl Owner {
@@ -95,14 +96,16 @@ impl Owner {
     /// Compares the `stored` owner with this one. `None` is an owner object that cannot be parsed.
     pub(super) fn classify(&self, stored: Option<&Self>) -> Ownership {
         match stored {
-            None => Ownership::Foreign(format!(
-                "the object {KEY} in the bucket cannot be read; hint: it may have been written by \
-                 a newer version of klamm or by another program"
+            None => Ownership::Foreign(hinted(
+                format!("the object {KEY} in the bucket cannot be read"),
+                "it may have been written by a newer version of klamm or by another program",
             )),
-            Some(stored) if stored.cluster_id != self.cluster_id => Ownership::Foreign(format!(
-                "the bucket belongs to cluster {}; hint: use a different bucket or prefix; if \
-                 that cluster no longer exists, remove the object {KEY}",
-                stored.cluster_id
+            Some(stored) if stored.cluster_id != self.cluster_id => Ownership::Foreign(hinted(
+                format!("the bucket belongs to cluster {}", stored.cluster_id),
+                format!(
+                    "use a different bucket or prefix; if that cluster no longer exists, remove \
+                     the object {KEY}"
+                ),
             )),
             Some(stored) if stored.incarnation == self.incarnation => Ownership::Current,
             Some(stored) if stored.incarnation.number < self.incarnation.number => {
@@ -111,12 +114,16 @@ impl Owner {
             Some(stored) => {
                 // A recovery cannot take the bucket from another history.
                 let can_recover = self.incarnation.has_history_of(stored.incarnation);
-                Ownership::Foreign(format!(
-                    "this cluster was recovered, restored or recreated elsewhere, and that instance \
-                     owns the bucket (incarnation {} there, {} here); hint: {CONTINUE_HINT}{}",
-                    stored.incarnation.number,
-                    self.incarnation.number,
-                    if can_recover { RECOVER_HINT } else { EARLY_SNAPSHOT_HINT }
+                Ownership::Foreign(hinted(
+                    format!(
+                        "this cluster was recovered, restored or recreated elsewhere, and that \
+                         instance owns the bucket (incarnation {} there, {} here)",
+                        stored.incarnation.number, self.incarnation.number
+                    ),
+                    format!(
+                        "{CONTINUE_HINT}{}",
+                        if can_recover { RECOVER_HINT } else { EARLY_SNAPSHOT_HINT }
+                    ),
                 ))
             }
         }
@@ -172,7 +179,7 @@ mod tests {
             let Ownership::Foreign(reason) = owner("a", 1, 5).classify(Some(&stored)) else {
                 panic!("{stored:?} keeps the bucket");
             };
-            assert_eq!(reason.contains("--from-snapshot"), is_suggested, "{reason}");
+            assert_eq!(reason.to_string().contains("--from-snapshot"), is_suggested, "{reason}");
         }
     }
 

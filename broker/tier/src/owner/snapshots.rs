@@ -22,6 +22,7 @@ use broker_cluster::node::Node;
 use bytes::Bytes;
 use engine::metadata::ClusterIncarnation;
 use engine::tier::ObjectId;
+use error_report::hinted;
 use wire::private::tier::DefaultRetention;
 use wire::record::batch::crc32c;
 use world::bucket::BucketError;
@@ -149,7 +150,7 @@ impl Snapshots {
         let unreadable = |error: SnapshotError| {
             BucketError::Refused(format!(
                 "the bucket cannot be claimed while {PREFIX} has an unreadable snapshot: {error}"
-            ))
+            ).into())
         };
         for key in self.requests.list_all(PREFIX).await?.into_iter().rev().take(CLEANUP_READS_MAX) {
             let snapshot = match self.read_snapshot(node, &key).await {
@@ -207,9 +208,10 @@ impl Snapshots {
                     continue;
                 }
                 Err(SnapshotError::Bucket(BucketError::Refused(error))) => {
-                    return Err(SnapshotError::Unusable(format!(
-                        "{error}; hint: make it readable, or move it out of {PREFIX} to use an older snapshot"
-                    )));
+                    let hint = format!(
+                        "make it readable, or move it out of {PREFIX} to use an older snapshot"
+                    );
+                    return Err(SnapshotError::Unusable(hinted(error, hint).to_string()));
                 }
                 snapshot => snapshot?,
             };

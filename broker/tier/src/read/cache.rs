@@ -302,7 +302,7 @@ mod tests {
     fn failure_is_cached_briefly_and_then_retried() {
         let cache = Cache::new(40 * MIB);
         let Lookup::Miss(load) = cache.lookup(&key(1), NOW) else { panic!("expected a miss") };
-        cache.complete_load(key(1), &load, Err(BucketError::Unavailable("cut".to_owned())), NOW);
+        cache.complete_load(key(1), &load, Err(BucketError::Unavailable("cut".into())), NOW);
         let Lookup::Loading(shared_load) = cache.lookup(&key(1), NOW) else {
             panic!("expected the failed load")
         };

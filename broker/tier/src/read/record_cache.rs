@@ -349,7 +349,7 @@ mod tests {
             panic!("expected a miss")
         };
         cache.invalidate(key(0).partition, &key(0).object);
-        cache.complete_load(key(0), &load, Err(BucketError::Unavailable("cut".to_owned())), NOW);
+        cache.complete_load(key(0), &load, Err(BucketError::Unavailable("cut".into())), NOW);
         assert_eq!(cache.bytes(), 0);
         assert!(
             matches!(cache.get(&key(0), NOW), Some(Content::Loading(load)) if load.failure().is_some())

@@ -6,6 +6,7 @@ use broker_base::ids::PartitionId;
 use engine::Offset;
 use engine::log::Epochs;
 use engine::tier::{Manifest, ManifestEntry, ManifestPointer};
+use error_report::hinted;
 use world::bucket::{BucketError, Condition};
 
 use super::{LostManifest, ManifestRecovery};
@@ -35,10 +36,9 @@ impl ManifestRecovery {
             .filter(|name| !listed.contains(name))
             && self.requests.read_manifest(id, &name).await?.is_some()
         {
-            let error = format!(
-                "the store's listing omits {}, which exists; hint: on a versioned bucket, remove \
-                 expired delete markers",
-                key(id, &name)
+            let error = hinted(
+                format!("the store's listing omits {}, which exists", key(id, &name)),
+                "on a versioned bucket, remove expired delete markers",
             );
             return Err(BucketError::Refused(error).into());
         }

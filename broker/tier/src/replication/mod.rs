@@ -143,7 +143,8 @@ impl BucketReplication {
                 part.get(start..start + range.len as usize).filter(|it| crc32c(it) == range.crc);
             bytes.map(|it| part.slice_ref(it)).ok_or_else(|| {
                 self.downloads.remove(download.into());
-                let error = BucketError::Unavailable(format!("{} is damaged", range.object.path()));
+                let error =
+                    BucketError::Unavailable(format!("{} is damaged", range.object.path()).into());
                 self.requests.record_outcome(ReplicationGet, "", started_at, Some(&error));
                 error
             })
@@ -163,13 +164,12 @@ impl BucketReplication {
             Box::pin(async move {
                 match clock.timeout(TRANSFER_TIMEOUT, response).await {
                     Some(Err(error @ (BucketError::NotFound(_) | BucketError::Conflict(_)))) => {
-                        Err(BucketError::Unavailable(error.to_string()))
+                        Err(BucketError::Unavailable(error.to_string().into()))
                     }
                     Some(response) => response,
-                    None => Err(BucketError::Unavailable(format!(
-                        "no response within {} s",
-                        TRANSFER_TIMEOUT.as_secs()
-                    ))),
+                    None => Err(BucketError::Unavailable(
+                        format!("no response within {} s", TRANSFER_TIMEOUT.as_secs()).into(),
+                    )),
                 }
             })
         };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use engine::tier::object_health::{Backoff, Finding, RequestFailure};
 use engine::tier::topic_of;
+use error_report::ErrorReport;
 use world::bucket::BucketError;
 
 use super::{BucketClient, BucketOperation, OWNER_KEY, lock};
@@ -77,8 +78,8 @@ impl BucketClient {
             .backoff(scope(operation, key), self.clock.tick())
         {
             None => Ok(()),
-            Some(Backoff::Refused(error)) => Err(BucketError::Refused(error.to_owned())),
-            Some(Backoff::Unavailable(error)) => Err(BucketError::Unavailable(error.to_owned())),
+            Some(Backoff::Refused(error)) => Err(BucketError::Refused(error.into())),
+            Some(Backoff::Unavailable(error)) => Err(BucketError::Unavailable(error.into())),
         }
     }
 
@@ -99,9 +100,9 @@ impl BucketClient {
 
     /// Adds the object and its partition to an error.
     pub(super) fn name_object(&self, error: BucketError, key: &str) -> BucketError {
-        let named = |cause: String| match self.partition_name(key) {
-            Some(partition) => format!("{key} of {partition}: {cause}"),
-            None => format!("{key}: {cause}"),
+        let named = |cause: ErrorReport| match self.partition_name(key) {
+            Some(partition) => cause.context(format_args!("{key} of {partition}")),
+            None => cause.context(key),
         };
         match error {
             _ if key.is_empty() || key == OWNER_KEY => error,

@@ -18,6 +18,7 @@ use broker_cluster::node::Node;
 use bytes::Bytes;
 use engine::tier::Hedge;
 use engine::tier::object_health::OperationHealth;
+use error_report::hinted;
 use futures_util::future::select_ok;
 use tokio::sync::{mpsc, oneshot};
 use world::bucket::{BucketError, Condition, Object};
@@ -371,7 +372,7 @@ impl BucketClient {
         let Some(sender) = &self.work else { return Err(no_bucket_error()) };
         let only_reads = |node: &Arc<Node>| node.state().image.only_reads_bucket();
         if operation.changes_bucket() && self.node.as_ref().is_some_and(only_reads) {
-            return Err(BucketError::Refused("this cluster only reads the bucket".to_owned()));
+            return Err(BucketError::Refused("this cluster only reads the bucket".into()));
         }
         let started_at = self.clock.tick();
         self.sent[operation as usize].inc();
@@ -426,7 +427,7 @@ pub(super) async fn with_timeout<T>(
 ) -> Result<T, BucketError> {
     let timeout = BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
     clock.timeout(timeout, response).await.unwrap_or_else(|| {
-        Err(BucketError::Unavailable(format!("no response within {} s", timeout.as_secs())))
+        Err(BucketError::Unavailable(format!("no response within {} s", timeout.as_secs()).into()))
     })
 }
 
@@ -454,12 +455,13 @@ where
 }
 
 fn stopping_error() -> BucketError {
-    BucketError::Unavailable("the broker is stopping".to_owned())
+    BucketError::Unavailable("the broker is stopping".into())
 }
 
 fn no_bucket_error() -> BucketError {
-    let reason = "this broker has no bucket; hint: set the same klamm.tier.bucket on all brokers";
-    BucketError::Refused(reason.to_owned())
+    let reason =
+        hinted("this broker has no bucket", "set the same klamm.tier.bucket on all brokers");
+    BucketError::Refused(reason)
 }
 
 #[cfg(test)]

@@ -27,9 +27,9 @@ impl Transfers {
         if self.verifies_uploads
             && let Some(damage) = self.check_segment(id, meta).await?
         {
-            return Err(BucketError::Unavailable(format!(
-                "the store did not keep an upload: {damage}"
-            )));
+            return Err(BucketError::Unavailable(
+                format!("the store did not keep an upload: {damage}").into(),
+            ));
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use client::Admin;
 use client::admin::FeatureDescription;
+use error_report::{ErrorReport, hinted};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -128,16 +129,15 @@ async fn finalize_feature(
 }
 
 /// Names the brokers that keep a feature below the highest level of the others, if there are any.
-fn held_back(feature: &str, description: &FeatureDescription) -> Option<String> {
+fn held_back(feature: &str, description: &FeatureDescription) -> Option<ErrorReport> {
     let highest = |levels: &Option<(i16, i16)>| levels.map_or(0, |(_, max)| max);
     let newest = description.brokers.values().map(highest).max()?;
     let older = description.brokers.iter().filter(|(_, levels)| highest(levels) < newest);
     let ids: Vec<String> = older.map(|(id, _)| id.to_string()).collect();
     (!ids.is_empty()).then(|| {
-        format!(
-            "broker(s) {} do not support level {newest} of {feature}; hint: upgrade them, and \
-             finalize again",
-            ids.join(", ")
+        hinted(
+            format!("broker(s) {} do not support level {newest} of {feature}", ids.join(", ")),
+            "upgrade them, and finalize again",
         )
     })
 }
@@ -160,7 +160,7 @@ mod tests {
             held_back(METADATA_VERSION, &FeatureDescription { finalized: 9, brokers })
         };
         assert_eq!(warning([12, 12, 12]), None);
-        let mixed = warning([12, 9, 9]).unwrap_or_default();
+        let mixed = warning([12, 9, 9]).expect("two brokers are older").message;
         assert!(mixed.starts_with("broker(s) 2, 3 do not support level 12 of klamm."), "{mixed}");
     }
 }

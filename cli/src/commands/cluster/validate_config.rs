@@ -83,10 +83,9 @@ pub(super) async fn run(args: &ValidateConfigArgs, session: &Session) -> Result<
 fn settings(args: &ValidateConfigArgs) -> Result<Vec<(String, String)>, Failure> {
     let mut settings = config::Properties::new();
     if let Some(path) = &args.file {
-        let with_path =
-            |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", path.display()));
         let text = user_file::properties(path).map_err(Failure::new)?;
-        settings = config::properties::parse(&text).map_err(|error| with_path(&error))?;
+        settings = config::properties::parse(&text)
+            .map_err(|error| Failure::new(error).context(path.display()))?;
     }
     settings.extend(args.config.iter().cloned());
     if settings.is_empty() {

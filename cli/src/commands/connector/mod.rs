@@ -69,7 +69,7 @@ impl ConnectorCommand {
 
 impl From<RestError> for Failure {
     fn from(error: RestError) -> Self {
-        let failure = Self::new(&error);
+        let failure = Self::new(error.to_string());
         match error {
             RestError::Rebalancing => failure.hint("try again in a few seconds"),
             RestError::NotFound => failure.hint("see the Connector's status"),

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal};
 use std::rc::Rc;
 
 use client::{Admin, TopicPartition};
+use error_report::{ErrorReport, hinted};
 use records::position::Start;
 use records::reader::{Gap, Latest, Order, Query, Reader, Reason, Stream};
 
@@ -49,17 +50,10 @@ pub(crate) fn report_gaps<'a>(topic: &str, gaps: impl IntoIterator<Item = &'a Ga
         by_reason.entry(gap.reason).or_insert((0, gap)).0 += gap.count;
     }
     for (reason, (count, first)) in by_reason {
-        let hint = match reason {
-            Reason::OpenTransaction => {
-                "; hint: `klamm txn list` shows it, and --uncommitted reads past it"
-            }
-            _ => "",
-        };
-        output::warning(format_args!(
-            "{topic}: {count} {}, as in {}{hint}",
-            reason.meaning(),
-            first.place()
-        ));
+        let hint = (reason == Reason::OpenTransaction)
+            .then(|| "`klamm txn list` shows it, and --uncommitted reads past it".to_owned());
+        let message = format!("{topic}: {count} {}, as in {}", reason.meaning(), first.place());
+        output::warning(ErrorReport { kind: (), message, hint });
     }
 }
 
@@ -152,8 +146,9 @@ async fn print_latest(mut stream: Stream, printer: &mut Printer) -> Result<(), F
         output::warning(format_args!("{count} record(s) have no key, and are left out"));
     }
     if let count @ 1.. = latest.scattered() {
-        output::warning(format_args!(
-            "{count} key(s) are in several partitions, where the newest timestamp decides; hint: producers may use different partitioners, or partitions were added"
+        output::warning(hinted(
+            format!("{count} key(s) are in several partitions, where the newest timestamp decides"),
+            "producers may use different partitioners, or partitions were added",
         ));
     }
     for record in latest.into_records() {

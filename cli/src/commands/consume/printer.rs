@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 use client::{Admin, ConsumedRecord};
+use error_report::{ErrorReport, hinted};
 use indicatif::ProgressBar;
 use records::codec::Part;
 use records::filter::{Column, Doubt, Filter, Verdict};
@@ -110,14 +111,12 @@ impl Printer {
             Verdict::Unsure(doubt) => {
                 if self.unsure == 0 {
                     let ConsumedRecord { topic, partition, offset, .. } = record;
-                    let hint = if matches!(doubt, Doubt::Encoded(_)) {
-                        "; hint: add --decode"
-                    } else {
-                        ""
-                    };
-                    output::warning(format_args!(
-                        "cannot apply --where to {topic}-{partition} offset {offset}: {doubt}{hint}"
-                    ));
+                    let message = format!(
+                        "cannot apply --where to {topic}-{partition} offset {offset}: {doubt}"
+                    );
+                    let hint =
+                        matches!(doubt, Doubt::Encoded(_)).then(|| "add --decode".to_owned());
+                    output::warning(ErrorReport { kind: (), message, hint });
                 }
                 self.unsure += 1;
             }
@@ -181,8 +180,9 @@ impl Printer {
                 .extend(empty.map(|(column, _)| column.name).filter(|it| it.contains(['.', '['])));
         }
         for name in unseen {
-            output::warning(format_args!(
-                "no record has {name}; hint: check its spelling, and add --decode for records with a schema"
+            output::warning(hinted(
+                format!("no record has {name}"),
+                "check its spelling, and add --decode for records with a schema",
             ));
         }
         if self.unsure > 1 {

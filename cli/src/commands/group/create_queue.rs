@@ -95,9 +95,9 @@ async fn start(admin: &Admin, args: &CreateQueueArgs) -> Result<Start, Failure> 
         None => match admin.group_overrides(&args.group).await {
             Ok(mut settings) => settings.remove(OFFSET_RESET),
             Err(error) => {
-                return Err(
-                    Failure::new(format!("cannot read {OFFSET_RESET}: {error}")).hint("use --from")
-                );
+                return Err(Failure::new(error)
+                    .context(format_args!("cannot read {OFFSET_RESET}"))
+                    .hint("use --from"));
             }
         },
     };

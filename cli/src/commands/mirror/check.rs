@@ -13,7 +13,7 @@ use engine::metadata::DEAD_LETTER_TOPIC;
 use engine::mirror::{
     COPIED_SETTINGS, Selection, check_spec, copied_settings, is_same_value, unread_settings,
 };
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use wire::mirror::{Problem, SourceSettings};
@@ -66,20 +66,20 @@ struct Report {
 }
 
 impl Report {
-    fn add(&mut self, level: Level, subject: impl Into<String>, message: impl Into<String>) {
-        let ErrorReport { mut message, hint, .. } = ErrorReport::parse(message.into());
+    fn add(&mut self, level: Level, subject: impl Into<String>, cause: impl ToReport) {
+        let ErrorReport { mut message, hint, .. } = cause.to_report();
         if let Some(hint) = hint {
             message = format!("{message}; {hint}");
         }
         self.findings.push(Finding { level, subject: subject.into(), message });
     }
 
-    fn error(&mut self, subject: &str, message: impl Into<String>) {
-        self.add(Level::Error, subject, message);
+    fn error(&mut self, subject: &str, cause: impl ToReport) {
+        self.add(Level::Error, subject, cause);
     }
 
-    fn warning(&mut self, subject: &str, message: impl Into<String>) {
-        self.add(Level::Warning, subject, message);
+    fn warning(&mut self, subject: &str, cause: impl ToReport) {
+        self.add(Level::Warning, subject, cause);
     }
 
     fn add_problems(&mut self, subject: &str, problems: Vec<Problem>) {
@@ -188,7 +188,7 @@ impl Check {
             return Ok(());
         };
         match self.local.registry("GET", "/subjects?deleted=true", &serde_json::Value::Null).await {
-            Err(error) => self.report.error("schemas", error.to_string()),
+            Err(error) => self.report.error("schemas", error),
             Ok(subjects) if subjects[0].is_string() => {
                 self.report.warning(
                     "schemas",
@@ -198,10 +198,14 @@ impl Check {
             Ok(_) => {}
         }
         // The brokers may reach a registry that this command cannot.
-        match async { source.registry(url)?.get("/subjects").await.map_err(String::from) }.await {
+        match async {
+            source.registry(url)?.get("/subjects").await.map_err(|error| error.to_report())
+        }
+        .await
+        {
             Ok(subjects) if subjects.is_array() => {}
             Ok(_) => self.report.error("schemas", "the URL is not that of a schema registry"),
-            Err(cause) => self.report.warning("schemas", format!("not checked: {cause}")),
+            Err(cause) => self.report.warning("schemas", cause.context("not checked")),
         }
         Ok(())
     }
@@ -241,7 +245,7 @@ impl Check {
                     let partitions = Some(i32::try_from(partitions).unwrap_or(i32::MAX));
                     let topic = NewTopic { name, partitions, configs, ..NewTopic::default() };
                     if let Err(error) = self.local.create_topic(&topic, true).await {
-                        self.report.error(&subject, error.to_string());
+                        self.report.error(&subject, error);
                     }
                 }
                 (None, None) => {}
@@ -311,7 +315,7 @@ impl Check {
             let cause = match first.await {
                 // The magic byte has the same position in every format.
                 Ok(bytes) if bytes.get(16).is_some_and(|magic| *magic < 2) => {
-                    "it has records in format v0 or v1".to_owned()
+                    "it has records in format v0 or v1".into()
                 }
                 Ok(_) => return None,
                 // Retention has just removed that batch.
@@ -319,9 +323,9 @@ impl Check {
                     return None;
                 }
                 Err(error) if is_denied(&error) => {
-                    "it cannot be read; allow Read in the source".to_owned()
+                    "it cannot be read; allow Read in the source".into()
                 }
-                Err(error) => format!("it cannot be read: {}", explain(&error)),
+                Err(error) => explain(&error).context("it cannot be read"),
             };
             Some((name.topic, cause))
         });
@@ -413,7 +417,7 @@ impl Check {
         if let Err(error) =
             self.local.alter_configs(&ConfigResource::Group(id.to_owned()), &changes, true).await
         {
-            self.report.error(&subject, error.to_string());
+            self.report.error(&subject, error);
         }
     }
 
@@ -438,7 +442,7 @@ impl Check {
                 }
             }
             Err(error) if self.spec.acls => {
-                self.report.add(Level::Error, "ACLs", error.to_string());
+                self.report.add(Level::Error, "ACLs", error);
             }
             Err(_) => {}
         }
@@ -460,7 +464,9 @@ impl Check {
             Err(error) => self.report.add(
                 Level::Warning,
                 "users",
-                format!("passwords are not copied, and the users cannot be listed: {error}"),
+                error
+                    .to_report()
+                    .context("passwords are not copied, and the users cannot be listed"),
             ),
         }
         if source.describe_quotas(&BTreeMap::new()).await.is_ok_and(|it| !it.is_empty()) {

@@ -1,6 +1,7 @@
 //! The flags that define a mirror, and `klamm mirror create`.
 
 use client::admin::mirrors::{MirrorChange, MirrorOperation, MirrorSpec};
+use error_report::ToReport;
 
 use super::{Target, status};
 use crate::failure::Failure;
@@ -34,7 +35,7 @@ pub(super) struct Definition {
 }
 
 pub(super) fn pattern(text: &str) -> Result<String, String> {
-    diagnostics::names::check_name("pattern", text).map_err(|it| it.to_string())?;
+    diagnostics::names::check_name("pattern", text).map_err(|it| it.to_report().to_string())?;
     Ok(text.to_owned())
 }
 
@@ -62,7 +63,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "NAME")]
     credentials: Option<String>,
     /// Bytes per second that each broker may read from the source, such as 50Mi
-    #[arg(long, value_name = "SIZE", value_parser = rate)]
+    #[arg(long, value_name = "SIZE", value_parser = records::units::byte_rate)]
     rate_limit: Option<u64>,
     /// Replication factor of new topics [default: the source's or this cluster's, whichever is higher]
     #[arg(long, value_name = "COUNT")]
@@ -78,10 +79,6 @@ pub(crate) struct CreateArgs {
     wait: bool,
     #[command(flatten)]
     target: Target,
-}
-
-fn rate(text: &str) -> Result<u64, String> {
-    Ok(records::units::byte_rate(text)?)
 }
 
 pub(super) async fn create(args: &CreateArgs, session: &Session) -> Result<(), Failure> {

@@ -17,6 +17,7 @@ use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, spec_of,
 };
 use client::remote_registry::RemoteRegistry;
+use error_report::{ErrorReport, ToReport};
 
 use crate::failure::Failure;
 use crate::options::{ConnectionArgs, with_default_port};
@@ -83,10 +84,10 @@ impl SourceArgs {
     }
 
     /// Opens the source's registry with the same keys that the brokers read from their file.
-    fn registry(&self, url: &str) -> Result<RemoteRegistry, String> {
+    fn registry(&self, url: &str) -> Result<RemoteRegistry, ErrorReport> {
         let mut properties = config::Properties::new();
         if let Some(path) = &self.source_config {
-            let text = crate::user_file::properties(path).map_err(|error| error.to_string())?;
+            let text = crate::user_file::properties(path)?;
             // The parser's message may quote a secret.
             properties = config::properties::parse(&text)
                 .map_err(|_| format!("{} has an invalid line", path.display()))?;
@@ -96,8 +97,9 @@ impl SourceArgs {
 }
 
 /// Describes an error of the source. The usual hints name the flags for this cluster.
-fn source_failure(error: impl std::fmt::Display) -> Failure {
-    Failure::new(format!("the source: {error}"))
+fn source_failure(error: impl ToReport) -> Failure {
+    Failure::new(error)
+        .context("the source")
         .hint("check its address, and give its TLS and SASL settings with --source-config")
 }
 

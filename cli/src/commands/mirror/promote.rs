@@ -8,7 +8,6 @@ use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState, ProblemReason,
 };
 use engine::mirror::Selection;
-use error_report::ErrorReport;
 
 use super::status::{self, PROBLEM_GRACE, Progress, find_problem};
 use super::{Target, definition_of, describe, set_state, spec_of, state_of};
@@ -302,11 +301,12 @@ fn preview_loss(mirror: &DescribedMirror) -> String {
     for problem in mirror.problems.iter().filter(|problem| {
         !ProblemReason::parse(&problem.reason).is_some_and(ProblemReason::is_wait)
     }) {
-        // A hazard's hint is left out: it describes a step in the source, which may be down.
-        let is_hazard = ProblemReason::parse_hazard(&problem.reason).is_some();
-        let report = ErrorReport::parse(&problem.message);
-        let message: &str = if is_hazard { &report.message } else { &problem.message };
-        output::warning(output::printable(&format!("{}: {message}", problem.reason)));
+        let mut report = status::report_of(problem);
+        if ProblemReason::parse_hazard(&problem.reason).is_some() {
+            // A hazard's hint describes a step in the source, which may be down.
+            report.hint = None;
+        }
+        output::warning(report);
     }
     if !mirror.unexamined.is_empty() {
         output::warning(output::printable(&format!(

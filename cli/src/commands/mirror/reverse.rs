@@ -106,10 +106,9 @@ pub(super) async fn reverse(args: &ReverseArgs, session: &Session) -> Result<(),
     })?;
     admin.alter_mirror(MirrorChange::new(name, MirrorOperation::Delete)).await.map_err(
         |error| {
-            Failure::new(format!(
-                "the direction is reversed, but this cluster keeps its finished mirror: {error}"
-            ))
-            .hint(format!("remove it with `klamm mirror delete {name}`"))
+            Failure::new(error)
+                .context("the direction is reversed, but this cluster keeps its finished mirror")
+                .hint(format!("remove it with `klamm mirror delete {name}`"))
         },
     )?;
     output::line(format_args!(

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Admin;
-use client::admin::mirrors::{DescribedMirror, MirrorState, ProblemReason};
+use client::admin::mirrors::{DescribedMirror, MirrorProblem, MirrorState, ProblemReason};
+use error_report::{ErrorReport, hinted};
 use serde_json::{Value, json};
 
 use super::{describe, state_of};
@@ -279,20 +280,21 @@ pub(super) fn to_json(mirror: &DescribedMirror) -> Value {
     })
 }
 
-/// Returns the first problem for which `is_wanted` holds, as text. Notices do not count, nor does what a
+/// Returns the first problem for which `is_wanted` holds, with its reason. Notices do not count, nor does what a
 /// pending cut-over ignores.
 pub(super) fn find_problem(
     mirror: &DescribedMirror,
     is_wanted: impl Fn(ProblemReason) -> bool,
-) -> Option<String> {
+) -> Option<ErrorReport> {
     let counts = |reason: &str| {
         ProblemReason::parse(reason).is_some_and(|it| !it.is_notice() && is_wanted(it))
     };
-    mirror
-        .problems
-        .iter()
-        .find(|it| counts(&it.reason) && !it.is_unrelated)
-        .map(|it| format!("{}: {}", it.reason, it.message))
+    mirror.problems.iter().find(|it| counts(&it.reason) && !it.is_unrelated).map(report_of)
+}
+
+/// Returns a problem's reason, message and hint.
+pub(super) fn report_of(problem: &MirrorProblem) -> ErrorReport {
+    ErrorReport::from_wire(&problem.message).context(&problem.reason)
 }
 
 /// Shows how much is left to copy: on a terminal as a bar, and otherwise as a line now and then.
@@ -320,7 +322,9 @@ impl Progress {
             pluralize(lag as usize, "record"),
             duration(mirror.remaining_ms)
         );
-        text.extend(find_problem(mirror, |_| true).map(|it| format!("; {}", printable(&it))));
+        text.extend(
+            find_problem(mirror, |_| true).map(|it| format!("; {}", printable(&it.to_string()))),
+        );
         text.extend(
             mirror
                 .unexamined
@@ -372,13 +376,13 @@ pub(super) async fn wait_until_caught_up(admin: &Admin, name: &str) -> Result<()
     }
 }
 
-fn unreported_topic(mirror: &DescribedMirror) -> Option<String> {
+fn unreported_topic(mirror: &DescribedMirror) -> Option<ErrorReport> {
     let mut read_only = mirror.topics.iter().filter(|topic| !topic.is_promoted);
     let topic = read_only
         .find(|topic| topic.partitions.iter().any(|partition| partition.end_offset < 0))?;
-    Some(format!(
-        "no leader on this cluster reports topic {}; hint: run `klamm doctor`, and check that the brokers are super users",
-        topic.name
+    Some(hinted(
+        format!("no leader on this cluster reports topic {}", topic.name),
+        "run `klamm doctor`, and check that the brokers are super users",
     ))
 }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
+use error_report::hinted;
 use records::input::{CsvOptions, Layout, LineOptions, ObjectOptions};
 
 use super::source::BomPolicy;
@@ -141,9 +142,10 @@ impl LayoutArgs {
             && by_extension == Some(InputFormat::Csv)
             && self.delimiter.is_none()
         {
-            output::warning(
-                "each line is sent as it is, also the header; hint: --input csv sends each row as a JSON object",
-            );
+            output::warning(hinted(
+                "each line is sent as it is, also the header",
+                "--input csv sends each row as a JSON object",
+            ));
         }
         let conflict = match format {
             InputFormat::Json | InputFormat::Csv if self.has_text_flags() => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use client::partitioner::Partitioner;
 use client::{Acks, Admin, Cluster, Producer, ProducerOptions};
+use error_report::hinted;
 use records::time::Time;
 use records::writer::{Load, MissingTopic, Options, Placement, Writer};
 use wire::record::Codec;
@@ -228,9 +229,10 @@ pub(crate) async fn run(args: &ProduceArgs, session: &Session) -> Result<(), Fai
     match sender.finish(ended)? {
         count if args.dry_run => output::note(format_args!("{count} records would be sent")),
         0 if args.key.is_some() && args.skip == 0 => {
-            output::warning(
-                "the input is empty, so nothing was sent; hint: --tombstone deletes the key",
-            );
+            output::warning(hinted(
+                "the input is empty, so nothing was sent",
+                "--tombstone deletes the key",
+            ));
         }
         0 if !args.layout.file.is_empty() && args.skip == 0 => {
             output::warning("the input has no records");

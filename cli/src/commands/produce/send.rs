@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 
 use client::Delivered;
+use error_report::hinted;
 use indicatif::{ProgressBar, ProgressStyle};
 use records::codec::Part;
 use records::input::{InputError, Item, Layout, Parser};
@@ -114,9 +115,9 @@ impl<'a> Sender<'a> {
                     read.await
                 }
             };
-            match chunk
-                .map_err(|error| Failure::new(format!("cannot read {}: {error}", source.name)))?
-            {
+            match chunk.map_err(|error| {
+                Failure::new(error).context(format_args!("cannot read {}", source.name))
+            })? {
                 Some(chunk) => parser.push(&chunk),
                 None => {
                     is_at_end = true;
@@ -184,7 +185,10 @@ impl<'a> Sender<'a> {
             && args.layout.may_be_json()
             && draft.value.as_deref().is_some_and(is_start_of_json)
         {
-            self.warn("each line is sent as a record; hint: --input json sends each JSON object, and --whole each file");
+            self.warn(hinted(
+                "each line is sent as a record",
+                "--input json sends each JSON object, and --whole each file",
+            ));
         }
         if args.tombstone {
             draft.key = draft.key.or(draft.value.take());
@@ -220,7 +224,7 @@ impl<'a> Sender<'a> {
                 "register the topic's schema, and add --encode".to_owned()
             }
         };
-        self.warn(format_args!("{}: {warning}; hint: {hint}", describe(&self.names, place)));
+        self.warn(hinted(format!("{}: {warning}", describe(&self.names, place)), hint));
     }
 
     fn warn(&self, text: impl std::fmt::Display) {

@@ -4,6 +4,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use encoding_rs::{Decoder, Encoding, UTF_8};
+use error_report::{ErrorReport, hinted};
 use flate2::read::MultiGzDecoder;
 use indicatif::ProgressBar;
 
@@ -47,7 +48,7 @@ impl Source {
         path: &Path,
         bom_policy: BomPolicy,
         progress: &ProgressBar,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ErrorReport> {
         let name = if path == user_file::STDIN {
             "standard input".to_owned()
         } else {
@@ -76,9 +77,10 @@ impl Source {
             let mut text = String::with_capacity(capacity);
             let (_, _, is_malformed) = decoder.decode_to_string(&chunk, &mut text, is_end);
             if is_malformed {
-                return Err(io::Error::other(
-                    "invalid UTF-16; hint: --raw sends the bytes unchanged",
-                ));
+                return Err(io::Error::other(hinted(
+                    "invalid UTF-16",
+                    "--raw sends the bytes unchanged",
+                )));
             }
             chunk = text.into_bytes();
         }
@@ -93,8 +95,9 @@ impl Source {
             start = self.read()?;
         }
         match BINARY_FILES.iter().find(|(magic, _)| start.starts_with(magic)) {
-            Some((_, kind)) => Err(io::Error::other(format!(
-                "it is {kind}; hint: convert it to text first, or send it as one record with --whole"
+            Some((_, kind)) => Err(io::Error::other(hinted(
+                format!("it is {kind}"),
+                "convert it to text first, or send it as one record with --whole",
             ))),
             None => Ok(start),
         }

@@ -6,6 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
 use client::admin::schemas::RegistryErrorKind;
 use client::admin::schemas::escape;
+use error_report::hinted;
 use serde_json::{Value, json};
 
 use super::file::{language, with_line_feeds};
@@ -162,10 +163,9 @@ pub(super) async fn register(
     if let Ok(declared) = admin.registry("GET", &declared_path(subject), &Value::Null).await
         && declared["version"] != response["version"]
     {
-        output::warning(format_args!(
-            "version {} stays the declared one; hint: change the subject's Schema, or without one \
-             use `klamm schema declare`",
-            declared["version"]
+        output::warning(hinted(
+            format!("version {} stays the declared one", declared["version"]),
+            "change the subject's Schema, or without one use `klamm schema declare`",
         ));
     }
     print(
@@ -222,9 +222,7 @@ pub(super) async fn check(
         if *must_exist {
             return Err(Failure::new(problem).hint(hint));
         }
-        output::warning(format_args!(
-            "{problem}; hint: {hint}, and --must-exist makes this an error"
-        ));
+        output::warning(hinted(problem, format!("{hint}, and --must-exist makes this an error")));
     }
     let result = json!({"compatible": response["is_compatible"], "messages": response["messages"]});
     if result["compatible"] == true {

@@ -1,5 +1,6 @@
 //! `klamm schema import`: copies another registry. It checks everything before it writes, and can be repeated.
 
+use error_report::ToReport;
 use schemas::registry::import::{Written, end_of_import, read, remove_unsupported, write};
 use serde_json::{Value, json};
 
@@ -39,7 +40,7 @@ pub(super) async fn run(args: &ImportArgs, session: &Session) -> Result<(), Fail
     }
     admin.registry("PUT", "/mode?force=true", &mode).await?;
     let send = async |method: &str, target: &str, body: &Value| {
-        admin.registry(method, target, body).await.map_err(|error| error.to_string())
+        admin.registry(method, target, body).await.map_err(|error| error.to_report())
     };
     let written = tokio::select! {
         biased;
@@ -52,7 +53,7 @@ pub(super) async fn run(args: &ImportArgs, session: &Session) -> Result<(), Fail
     let hint = "what was imported is kept, and the import can be repeated";
     let Written { errors, warnings } = written.map_err(|failure| failure.or_hint(hint))?;
     if let Some((first, others)) = errors.split_first() {
-        others.iter().for_each(|error| output::warning(output::printable(error)));
+        others.iter().for_each(output::warning);
         return Err(Failure::new(first).or_hint(hint));
     }
     warnings.iter().for_each(|it| output::warning(output::printable(it)));

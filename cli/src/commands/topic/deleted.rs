@@ -116,7 +116,7 @@ pub(super) async fn undelete(args: &UndeleteArgs, session: &Session) -> Result<(
         return Err(ambiguous(&args.topic, &found).hint("choose one with --id"));
     };
     let name = args.new_name.clone().unwrap_or_else(|| topic.name.to_string());
-    engine::metadata::check_topic_name(&name).map_err(Failure::usage)?;
+    engine::metadata::check_topic_name(&name).map_err(|error| Failure::usage(error.to_string()))?;
     let successor = admin.topics(None).await?.topics.remove(&name);
     let mut hidden = String::new();
     if let Some(successor) = &successor {

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use error_report::hinted;
 use world::clock::LocalFuture;
 use world::real::RealNet;
 use world::{Listener, Net, Stream};
@@ -55,7 +56,7 @@ impl Net for ForwardedNet {
             Some(State::Closed(failure)) => failure.message().to_owned(),
             Some(State::Opening) | None => "no port forward leads there".to_owned(),
         };
-        let reason = format!("{reason}; hint: check the brokers with `kubectl klamm status`");
+        let reason = hinted(reason, "check the brokers with `kubectl klamm status`");
         Box::pin(std::future::ready(Err(io::Error::new(io::ErrorKind::ConnectionRefused, reason))))
     }
 }

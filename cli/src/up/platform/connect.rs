@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crds::{Connect, Key, Kind, Resource};
+use error_report::{ErrorReport, hinted};
 use operator::Now;
 use operator::connect::rest::Rest;
 use operator::connect::{
@@ -42,21 +43,21 @@ fn key_of(connect: &Connect) -> Key {
 
 fn plugin_dirs(connect: &Connect) -> Result<Vec<(String, PathBuf)>, PlatformError> {
     let find = |plugin: &crds::connect::Plugin| {
-        let invalid = |cause: String| {
-            PlatformError::Invalid(format!("spec.plugins: {}: {cause}", plugin.name))
+        let invalid = |cause: ErrorReport| {
+            PlatformError::Invalid(cause.context(format_args!("spec.plugins: {}", plugin.name)))
         };
         let missing = || {
-            invalid(
-                "`klamm up` runs no images; hint: set localPath to a directory with the jars"
-                    .to_owned(),
-            )
+            invalid(hinted(
+                "`klamm up` runs no images",
+                "set localPath to a directory with the jars",
+            ))
         };
         let path = plugin.local_path.as_ref().ok_or_else(missing)?;
         let dir = Path::new(path).canonicalize().and_then(|it| it.read_dir().map(|_| it));
         let hint = "localPath is relative to the directory in which `klamm up` runs";
         Ok((
             plugin.name.clone(),
-            dir.map_err(|error| invalid(format!("{path}: {error}; hint: {hint}")))?,
+            dir.map_err(|error| invalid(hinted(format!("{path}: {error}"), hint)))?,
         ))
     };
     connect.spec.plugins.iter().map(find).collect()
@@ -137,7 +138,9 @@ impl LocalPlatform {
             )
         };
         let process = start().map_err(|error| {
-            PlatformError::Failed(format!("cannot start a worker in {}: {error}", dir.display()))
+            PlatformError::Failed(
+                format!("cannot start a worker in {}: {error}", dir.display()).into(),
+            )
         })?;
         self.with_worker(&key, |it| it.process = Some(process));
         Ok(())
@@ -169,9 +172,10 @@ impl LocalPlatform {
                     Some(signal) => format!("it was killed by signal {signal}"),
                     None => failure_cause(&tail).chars().take(250).collect(),
                 };
-                let message = format!("the worker exited: {cause}; hint: see {}", log.display());
+                let message =
+                    hinted(format!("the worker exited: {cause}"), format!("see {}", log.display()));
                 (it.failure, it.is_ready) =
-                    (Some((message, self.world.clock.tick() + RESTART_DELAY)), false);
+                    (Some((message.to_string(), self.world.clock.tick() + RESTART_DELAY)), false);
             }
             (it.process.is_some() && !it.is_ready).then_some(it.port)
         });
@@ -222,8 +226,9 @@ impl ConnectPlatform for LocalPlatform {
         let key = key_of(connect);
         if self.with_worker(&key, |it| it.port) == 0 {
             let bound = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
-            let address = bound
-                .map_err(|error| PlatformError::Failed(format!("no port is free: {error}")))?;
+            let address = bound.map_err(|error| {
+                PlatformError::Failed(format!("no port is free: {error}").into())
+            })?;
             self.with_worker(&key, |it| it.port = address.port());
         }
         let secret_dir =

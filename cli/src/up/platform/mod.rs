@@ -12,7 +12,7 @@ use client::admin::DrainMode;
 use client::{Cluster, ClusterOptions};
 use crds::cluster::ListenerStatus;
 use crds::{Cluster as ClusterResource, Key, Kind, Resource};
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport, hinted};
 use operator::kafka::scale_down as leaving_brokers;
 use operator::platform::{
     BrokerFailure, Event, Limits, PlatformError, PlatformFuture, RunningBrokers,
@@ -72,7 +72,7 @@ pub(super) struct LocalPlatform {
 struct State {
     resources: Resources,
     /// Why files or documents cannot be read.
-    file_errors: Vec<String>,
+    file_errors: Vec<ErrorReport>,
     local: Option<LocalCluster>,
     /// Recent events with their time in milliseconds, newest last.
     events: VecDeque<(i64, Event)>,
@@ -108,14 +108,14 @@ pub(super) struct Snapshot {
     pub(super) storage_bytes: u64,
 }
 
-fn start_failure(error: &StartError) -> String {
+fn start_failure(error: &StartError) -> ErrorReport {
     match error {
         StartError::Listen { source, .. } if source.kind() == std::io::ErrorKind::AddrInUse => {
             let hint = "another process is using the port; choose other ports with --listen, \
                         --http and --schema-registry";
-            ErrorReport::parse(error).with_hint(hint).to_string()
+            error.to_report().with_hint(hint)
         }
-        _ => error.to_string(),
+        _ => error.to_report(),
     }
 }
 
@@ -168,7 +168,7 @@ impl LocalPlatform {
     }
 
     /// Applies the current declarations of the files.
-    pub(super) fn declare(&self, declared: BTreeMap<Key, Resource>, file_errors: Vec<String>) {
+    pub(super) fn declare(&self, declared: BTreeMap<Key, Resource>, file_errors: Vec<ErrorReport>) {
         let mut state = self.state.borrow_mut();
         state.resources.declare(declared, &Now::from_clock(&*self.world.clock).rfc3339());
         state.file_errors = file_errors;
@@ -250,7 +250,11 @@ impl LocalPlatform {
         let local = state.local.as_ref();
         let failed = local.iter().flat_map(|local| &local.brokers).filter_map(|(id, broker)| {
             let hint = format!("restart it with `klamm cluster start {id}`");
-            Some(format!("broker {id} failed: {}; hint: {hint}", broker.failure()?))
+            Some(
+                hinted(broker.failure()?, hint)
+                    .context(format_args!("broker {id} failed"))
+                    .to_string(),
+            )
         });
         problems.extend(failed);
         Snapshot {
@@ -284,14 +288,19 @@ impl LocalPlatform {
         desired: &DesiredBrokers,
     ) -> Result<BTreeMap<i32, LocalBroker>, BrokerFailure> {
         if desired.is_clone {
-            let reason = "bootstrap.fromVolumes needs Kubernetes; hint: run `klamm broker` on the \
-                          copied directory, with klamm.clone.of set to the original's cluster id";
-            return Err(BrokerFailure::InvalidSpec(reason.to_owned()));
+            let reason = hinted(
+                "bootstrap.fromVolumes needs Kubernetes",
+                "run `klamm broker` on the copied directory, with klamm.clone.of set to the \
+                 original's cluster id",
+            );
+            return Err(BrokerFailure::InvalidSpec(reason.to_string()));
         }
         if desired.count > 1 && !self.command_line.has_fixed_port() {
-            let reason =
-                "multiple brokers need consecutive ports; hint: give --listen a port other than 0";
-            return Err(BrokerFailure::Down(reason.to_owned()));
+            let reason = hinted(
+                "multiple brokers need consecutive ports",
+                "give --listen a port other than 0",
+            );
+            return Err(BrokerFailure::Down(reason));
         }
         let cluster_id = match &desired.restored_cluster_id {
             Some(restored_id) => Some(restored_id.clone()),
@@ -350,7 +359,7 @@ impl LocalPlatform {
     }
 
     /// Stops one broker abruptly, as in a crash.
-    pub(super) async fn kill_broker(&self, id: i32) -> Result<(), String> {
+    pub(super) async fn kill_broker(&self, id: i32) -> Result<(), ErrorReport> {
         self.take_broker(id)?.kill().await;
         Ok(())
     }
@@ -370,7 +379,7 @@ impl LocalPlatform {
             } else {
                 None
             };
-            (failed, reason.map(str::to_owned))
+            (failed, reason.cloned())
         };
         futures_util::future::join_all(failed.into_iter().map(BrokerInstance::kill)).await;
         let hint = "free disk space or choose another --data-dir, then start again";
@@ -378,27 +387,30 @@ impl LocalPlatform {
     }
 
     /// Stops one broker gracefully.
-    pub(super) async fn stop_broker(&self, id: i32) -> Result<(), String> {
-        self.take_broker(id)?.stop().await.map_err(|error| error.to_string())
+    pub(super) async fn stop_broker(&self, id: i32) -> Result<(), ErrorReport> {
+        self.take_broker(id)?.stop().await.map_err(|error| error.to_report())
     }
 
     /// Restarts a broker that was killed or stopped.
-    pub(super) async fn start_broker(&self, id: i32) -> Result<(), String> {
+    pub(super) async fn start_broker(&self, id: i32) -> Result<(), ErrorReport> {
         let settings = match self
             .with_broker(id, |broker| (broker.instance().is_some(), broker.settings().clone()))?
         {
-            (true, _) => return Err(format!("broker {id} is already running")),
+            (true, _) => return Err(format!("broker {id} is already running").into()),
             (false, settings) => settings,
         };
         let instance = BrokerInstance::start(&self.world, settings)
             .await
-            .map_err(|error| error.to_string())?;
-        self.with_broker(id, |broker| broker.set_instance(instance))
+            .map_err(|error| error.to_report())?;
+        Ok(self.with_broker(id, |broker| broker.set_instance(instance))?)
     }
 
-    fn take_broker(&self, id: i32) -> Result<BrokerInstance, String> {
+    fn take_broker(&self, id: i32) -> Result<BrokerInstance, ErrorReport> {
         let not_running = || {
-            format!("broker {id} is not running; hint: start it with `klamm cluster start {id}`")
+            hinted(
+                format!("broker {id} is not running"),
+                format!("start it with `klamm cluster start {id}`"),
+            )
         };
         self.with_broker(id, LocalBroker::take)?.ok_or_else(not_running)
     }
@@ -416,7 +428,7 @@ impl LocalPlatform {
     /// Returns the cluster id shared by all brokers in `dir`, generating it on first use.
     fn cluster_id(&self, dir: &Path) -> Result<String, BrokerFailure> {
         let (disk, path) = (&self.world.disk, dir.join(CLUSTER_ID_FILE));
-        let to_failure = |error| BrokerFailure::Down(format!("{}: {error}", path.display()));
+        let to_failure = |error| BrokerFailure::Down(format!("{}: {error}", path.display()).into());
         if disk.exists(&path) {
             let bytes = disk.read(&path).map_err(to_failure)?;
             return Ok(String::from_utf8_lossy(&bytes).trim().to_owned());
@@ -546,7 +558,7 @@ impl LocalPlatform {
                 "{} is already running, and `klamm up` runs only one Cluster",
                 local.cluster
             );
-            return Err(PlatformError::Failed(message));
+            return Err(PlatformError::Failed(message.into()));
         }
         if self.is_running_as(desired) {
             return Ok(());
@@ -569,7 +581,7 @@ impl LocalPlatform {
         let running = running.unwrap_or_default();
         if !running.is_empty() {
             tracing::info!("restarting the brokers to apply new settings");
-            stop_all(running).await.map_err(|error| PlatformError::Failed(error.to_string()))?;
+            stop_all(running).await.map_err(|error| PlatformError::Failed(error.to_report()))?;
         }
         let started = self.start(&dir, desired).await;
         let mut local = LocalCluster {
@@ -684,7 +696,9 @@ impl Platform for LocalPlatform {
             let is_this_cluster =
                 self.state.borrow().local.as_ref().is_some_and(|local| local.cluster == key);
             if is_this_cluster {
-                self.stop().await.map_err(|error| PlatformError::Failed(error.to_string()))?;
+                self.stop()
+                    .await
+                    .map_err(|error| PlatformError::Failed(error.to_string().into()))?;
             }
             Ok(())
         })

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use auth::ClientSecurity;
 use crds::{Cluster, Key};
+use error_report::{ToReport, hinted};
 use operator::AdminError;
 use operator::platform::{PlatformError, PlatformFuture};
 use operator::security::settings::{Layout, broker_settings};
@@ -38,7 +39,7 @@ impl LocalPlatform {
         let ActiveSecurity { tls: Some(tls), blocked: None } = &*self.active.borrow() else {
             let blocked = self.active.borrow().blocked.clone();
             return Err(PlatformError::Invalid(
-                blocked.unwrap_or_else(|| "the brokers have no certificates".to_owned()),
+                blocked.unwrap_or_else(|| "the brokers have no certificates".to_owned()).into(),
             ));
         };
         let directory = self.secrets.namespace(&key.namespace).display().to_string();
@@ -66,19 +67,22 @@ impl LocalPlatform {
             return Ok(());
         }
         if desired.count > 1 && disk.exists(&dir.join(META_PROPERTIES_FILE)) {
-            let message = "`klamm up` cannot turn security on or off for several existing brokers; \
-                           hint: use a new --data-dir";
-            return Err(PlatformError::Invalid(message.to_owned()));
+            let message = hinted(
+                "`klamm up` cannot turn security on or off for several existing brokers",
+                "use a new --data-dir",
+            );
+            return Err(PlatformError::Invalid(message));
         }
         let updated =
             if is_secured { disk.write_atomic(&marker, b"") } else { disk.remove_file(&marker) };
-        updated.map_err(|error| PlatformError::Failed(format!("{}: {error}", marker.display())))
+        updated
+            .map_err(|error| PlatformError::Failed(format!("{}: {error}", marker.display()).into()))
     }
 
     pub(super) fn client_security(&self) -> Result<ClientSecurity, PlatformError> {
         let properties = self.active.borrow().tls.as_ref().map(|it| it.admin_properties());
         ClientSecurity::from_properties(&properties.unwrap_or_default(), &self.world)
-            .map_err(|error| PlatformError::Failed(error.to_string()))
+            .map_err(|error| PlatformError::Failed(error.to_report()))
     }
 
     /// The settings with which anyone can reach the first client listener. They identify no user.
@@ -96,10 +100,9 @@ impl LocalPlatform {
     }
 
     fn secret_error(&self, namespace: &str, name: &str, error: &std::io::Error) -> PlatformError {
-        PlatformError::Invalid(format!(
-            "{}: {error}",
-            self.secrets.namespace(namespace).join(name).display()
-        ))
+        PlatformError::Invalid(
+            format!("{}: {error}", self.secrets.namespace(namespace).join(name).display()).into(),
+        )
     }
 }
 
@@ -126,9 +129,9 @@ impl SecurityPlatform for LocalPlatform {
             let _guard = self.write_lock.lock().await;
             let stored = self.read_secret(&namespace, &name).await?;
             if stored.as_ref().map(|it| &it.data) != previous.map(|it| &it.data) {
-                return Err(PlatformError::Failed(format!(
-                    "Secret {name} was modified concurrently"
-                )));
+                return Err(PlatformError::Failed(
+                    format!("Secret {name} was modified concurrently").into(),
+                ));
             }
             let files = self.secrets.clone();
             let written = blocking(&*self.world.tasks, Pool::Files, move || files.write(&secret));

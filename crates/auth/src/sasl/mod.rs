@@ -37,10 +37,8 @@ impl Mechanism {
     /// Finds a mechanism by name, ignoring case.
     pub fn parse(name: &str) -> Result<Self, Error> {
         Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name)).ok_or_else(|| {
-            Error::new(format!(
-                "the SASL mechanism {name:?} is not supported; hint: use {}",
-                Self::ALL.map(Self::name).join(", ")
-            ))
+            Error::new(format!("the SASL mechanism {name:?} is not supported"))
+                .hint(format!("use {}", Self::ALL.map(Self::name).join(", ")))
         })
     }
 }

@@ -111,9 +111,8 @@ impl TlsOptions {
         let supported: Vec<String> = provider.cipher_suites.iter().map(name).collect();
         if let Some(unknown) = self.cipher_suites.iter().find(|it| !supported.contains(it)) {
             let supported = supported.join(", ");
-            return Err(Error::new(format!(
-                "ssl.cipher.suites: {unknown:?} is not supported; hint: use {supported}"
-            )));
+            return Err(Error::new(format!("ssl.cipher.suites: {unknown:?} is not supported"))
+                .hint(format!("use {supported}")));
         }
         provider
             .cipher_suites

@@ -18,6 +18,7 @@ use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
 use config::BrokerConfig;
+use error_report::hinted;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -112,9 +113,10 @@ impl ClientSettings {
         // The future is large, so it is boxed.
         let sdk_config = Box::pin(sdk_config.load()).await;
         if sdk_config.region().is_none() {
-            return Err(BucketError::Refused(
-                "the region of the bucket is unknown; hint: set klamm.tier.region".to_owned(),
-            ));
+            return Err(BucketError::Refused(hinted(
+                "the region of the bucket is unknown",
+                "set klamm.tier.region",
+            )));
         }
         let retries = RetryPartition::custom("tier").token_bucket(
             TokenBucket::builder()
@@ -180,7 +182,7 @@ impl ClientSettings {
             None => TrustStore::default(),
         };
         let context = TlsContext::builder().with_trust_store(trust_store).build();
-        let context = context.map_err(|error| BucketError::Refused(error.to_string()))?;
+        let context = context.map_err(|error| BucketError::Refused(error.to_string().into()))?;
         // `build_https` would ignore HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
         let builder = aws_smithy_http_client::Builder::new();
         Ok(builder.build_with_connector_fn(move |settings, components| {
@@ -210,8 +212,9 @@ fn check_certificates(file: &Path, pem: &[u8]) -> Result<(), BucketError> {
 
 fn ca_file_error(file: &Path, reason: &str) -> BucketError {
     let file = file.display();
-    BucketError::Refused(format!(
-        "{file}: {reason}; hint: klamm.tier.ca.file must contain PEM certificates, starting with \
-         -----BEGIN CERTIFICATE-----"
+    BucketError::Refused(hinted(
+        format!("{file}: {reason}"),
+        "klamm.tier.ca.file must contain PEM certificates, starting with -----BEGIN \
+         CERTIFICATE-----",
     ))
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{ProvideCredentials, future};
 use aws_sdk_s3::config::Credentials;
+use error_report::hinted;
 use world::Disk;
 
 pub(super) const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
@@ -35,9 +36,9 @@ impl CredentialFiles {
     fn read(&self, name: &str) -> Result<String, CredentialsError> {
         let path = self.dir.join(name);
         let config_error = |problem: &str| {
-            CredentialsError::invalid_configuration(format!(
-                "{}: {problem}; hint: klamm.tier.credentials.dir needs the files {KEY_ID} and {SECRET_KEY}",
-                path.display()
+            CredentialsError::invalid_configuration(hinted(
+                format!("{}: {problem}", path.display()),
+                format!("klamm.tier.credentials.dir needs the files {KEY_ID} and {SECRET_KEY}"),
             ))
         };
         let bytes = self.disk.read(&path).map_err(|error| match error.kind() {

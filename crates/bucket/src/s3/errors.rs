@@ -7,6 +7,7 @@ use std::iter::successors;
 
 use aws_credential_types::provider::error::CredentialsError;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+use error_report::{ErrorReport, hinted};
 use rustls::CertificateError;
 use world::bucket::BucketError;
 
@@ -36,21 +37,23 @@ impl Store {
 
     /// Maps the error of a response body that ended early.
     pub(super) fn incomplete_response(&self, error: &(dyn Error + 'static)) -> BucketError {
-        BucketError::Unavailable(format!("incomplete response from {self}: {}", error_chain(error)))
+        BucketError::Unavailable(
+            format!("incomplete response from {self}: {}", error_chain(error)).into(),
+        )
     }
 
     fn map_response(&self, response: &ErrorResponse<'_>, action: &str, key: &str) -> BucketError {
         if let Some(hint) = self.store_rule_hint(response, action) {
-            return BucketError::Refused(format!(
-                "{self} rejected the {action} request: {response}; hint: {hint}"
+            return BucketError::Refused(hinted(
+                format!("{self} rejected the {action} request: {response}"),
+                hint,
             ));
         }
         let Self { name, .. } = self;
-        let refused =
-            |cause: String, hint: &str| BucketError::Refused(format!("{cause}; hint: {hint}"));
+        let refused = |cause: String, hint: &str| BucketError::Refused(hinted(cause, hint));
         // A rejected login says nothing about the objects, so it counts as an outage.
         let rejected_login =
-            |cause: String, hint: &str| BucketError::Unavailable(format!("{cause}; hint: {hint}"));
+            |cause: String, hint: &str| BucketError::Unavailable(hinted(cause, hint));
         match response.code {
             "NoSuchKey" => BucketError::NotFound(key.to_owned()),
             "NoSuchUpload" => {
@@ -109,7 +112,7 @@ impl Store {
             _ => match response.status {
                 412 => BucketError::Conflict(key.to_owned()),
                 status if status == 501 || response.is_transient() => {
-                    BucketError::Unavailable(format!("request to {self} failed: {response}"))
+                    BucketError::Unavailable(format!("request to {self} failed: {response}").into())
                 }
                 _ if response.code.is_empty() => refused(
                     format!("{self} did not return an S3 response: {response}"),
@@ -124,9 +127,9 @@ impl Store {
                         | "RequestTimeout"
                 ) =>
                 {
-                    BucketError::Unavailable(format!(
-                        "{self} received corrupt or incomplete data: {response}"
-                    ))
+                    BucketError::Unavailable(
+                        format!("{self} received corrupt or incomplete data: {response}").into(),
+                    )
                 }
                 _ => refused(
                     format!("{self} rejected the {action} request: {response}"),
@@ -151,7 +154,7 @@ impl Store {
             _ => false,
         };
         if is_timeout {
-            return BucketError::Unavailable(format!("request to {self} timed out"));
+            return BucketError::Unavailable(format!("request to {self} timed out").into());
         }
         let causes = || causes(error);
         if let Some(error) = causes().find_map(|it| it.downcast_ref::<CredentialsError>()) {
@@ -162,41 +165,35 @@ impl Store {
         }
         // Resolver errors have no distinct type or kind.
         if causes().any(|it| it.to_string() == "dns error") {
-            return BucketError::Unavailable(format!(
-                "cannot resolve {self}: {}; hint: correct klamm.tier.endpoint, or check DNS",
-                error_chain(error),
+            return BucketError::Unavailable(hinted(
+                format!("cannot resolve {self}: {}", error_chain(error)),
+                "correct klamm.tier.endpoint, or check DNS",
             ));
         }
         let kind = causes().find_map(|it| it.downcast_ref::<io::Error>()).map(io::Error::kind);
         BucketError::Unavailable(match kind {
-            Some(io::ErrorKind::ConnectionRefused) => {
-                format!(
-                    "connection to {self} refused; hint: start the store, or correct \
-                     klamm.tier.endpoint or the proxy variables"
-                )
-            }
-            _ => format!("no response from {self}: {}", error_chain(error)),
+            Some(io::ErrorKind::ConnectionRefused) => hinted(
+                format!("connection to {self} refused"),
+                "start the store, or correct klamm.tier.endpoint or the proxy variables",
+            ),
+            _ => format!("no response from {self}: {}", error_chain(error)).into(),
         })
     }
 
     fn map_credentials_error(&self, error: &CredentialsError) -> BucketError {
+        // The credential files report their own errors.
+        if let Some(report) = causes(error).find_map(|it| it.downcast_ref::<ErrorReport>()) {
+            return BucketError::Unavailable(report.clone());
+        }
         match error {
-            // The error comes from the credential files, and already includes a hint.
-            CredentialsError::InvalidConfiguration(_) if self.access.credentials_dir.is_some() => {
-                BucketError::Unavailable(
-                    error.source().map(ToString::to_string).unwrap_or_default(),
-                )
-            }
             CredentialsError::CredentialsNotLoaded(_)
-            | CredentialsError::InvalidConfiguration(_) => BucketError::Unavailable(format!(
-                "no credentials found for {self}: {}; hint: set klamm.tier.credentials.dir, or \
-                 give the broker an IAM role",
-                error_chain(error),
+            | CredentialsError::InvalidConfiguration(_) => BucketError::Unavailable(hinted(
+                format!("no credentials found for {self}: {}", error_chain(error)),
+                "set klamm.tier.credentials.dir, or give the broker an IAM role",
             )),
-            _ => BucketError::Unavailable(format!(
-                "no credentials for {self}: {}",
-                error_chain(error)
-            )),
+            _ => BucketError::Unavailable(
+                format!("no credentials for {self}: {}", error_chain(error)).into(),
+            ),
         }
     }
 
@@ -238,7 +235,7 @@ impl Store {
             }
             other => (other.to_string(), "check the store's TLS configuration"),
         };
-        BucketError::Refused(format!("TLS connection to {self} failed: {cause}; hint: {hint}"))
+        BucketError::Refused(hinted(format!("TLS connection to {self} failed: {cause}"), hint))
     }
 }
 

@@ -19,6 +19,7 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::primitives::ByteStream;
 use bytes::Bytes;
 use config::BrokerConfig;
+use error_report::hinted;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::task::JoinSet;
@@ -114,8 +115,7 @@ impl S3 {
         };
         // Detach the thread, which has no work to finish at shutdown.
         drop(world.tasks.start_shard("s3".to_owned(), Box::new(main)));
-        let start_error =
-            |_| BucketError::Unavailable("cannot start the S3 client thread".to_owned());
+        let start_error = |_| BucketError::Unavailable("cannot start the S3 client thread".into());
         let runtime = handle_rx.await.map_err(start_error)?;
         let store = Store {
             name: name.to_owned(),
@@ -161,9 +161,9 @@ impl S3 {
             task.spawn_on(run, &this.runtime);
             match task.join_next().await {
                 Some(Ok(result)) => result,
-                Some(Err(error)) => {
-                    Err(BucketError::Unavailable(format!("the S3 client has failed: {error}")))
-                }
+                Some(Err(error)) => Err(BucketError::Unavailable(
+                    format!("the S3 client has failed: {error}").into(),
+                )),
                 None => unreachable!("one task was started"),
             }
         })
@@ -265,9 +265,9 @@ impl Bucket for S3 {
                 response.map_err(|error| store.map_error(&error, "s3:GetObject", &key))?;
             let expected_prefix = format!("bytes {}-", range.start);
             if !response.content_range.is_some_and(|range| range.starts_with(&expected_prefix)) {
-                return Err(BucketError::Refused(format!(
-                    "{store} ignores range requests and returns whole objects; hint: check any \
-                     proxy between the brokers and the object store"
+                return Err(BucketError::Refused(hinted(
+                    format!("{store} ignores range requests and returns whole objects"),
+                    "check any proxy between the brokers and the object store",
                 )));
             }
             read_body(&store, response.body, response.content_length).await
@@ -316,7 +316,7 @@ impl Bucket for S3 {
                 if keys_found.len() == before && (next.is_none() || next == token) {
                     let message =
                         format!("{store} returned an incomplete listing and no way to continue it");
-                    return Err(BucketError::Unavailable(message));
+                    return Err(BucketError::Unavailable(message.into()));
                 }
                 token = next;
             }

@@ -135,7 +135,7 @@ async fn create_upload(store: &Store, client: &Client, key: &str) -> Result<Stri
     let created = created.map_err(|error| store.map_error(&error, "s3:PutObject", key))?;
     created
         .upload_id
-        .ok_or_else(|| BucketError::Unavailable(format!("{store} returned no upload id")))
+        .ok_or_else(|| BucketError::Unavailable(format!("{store} returned no upload id").into()))
 }
 
 /// Uploads a part with its number. Returns `None` if the upload no longer exists.

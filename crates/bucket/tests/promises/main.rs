@@ -116,7 +116,7 @@ impl Bucket for NoConditionalWrites {
         condition: Condition,
     ) -> LocalFuture<Result<String, BucketError>> {
         if self.rejects && condition != Condition::None {
-            return Box::pin(async { Err(BucketError::Refused("not implemented".to_owned())) });
+            return Box::pin(async { Err(BucketError::Refused("not implemented".into())) });
         }
         self.inner.put(key, bytes, Condition::None)
     }

@@ -149,7 +149,7 @@ pub(super) fn missing_result(context: &str) -> Error {
     Error::Refused {
         context: context.to_owned(),
         code: ErrorCode::UnknownServerError,
-        message: Some("missing from the broker's response".to_owned()),
+        message: Some("missing from the broker's response".into()),
     }
 }
 

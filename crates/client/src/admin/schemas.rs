@@ -1,7 +1,7 @@
 //! The schema registry's REST API, sent over a Kafka connection. Only Klamm serves this.
 
-use error_report::ErrorReport;
 pub use error_report::RegistryErrorKind;
+use error_report::{ErrorReport, ToReport};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use wire::SchemaRegistryRequest;
@@ -17,6 +17,15 @@ pub enum RegistryError {
     /// The registry returned an error.
     #[error(transparent)]
     Refused(ErrorReport<RegistryErrorKind>),
+}
+
+impl ToReport for RegistryError {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::Client(error) => error.to_report(),
+            Self::Refused(report) => report.to_report(),
+        }
+    }
 }
 
 impl RegistryError {
@@ -77,9 +86,8 @@ impl Admin {
         }
         let message = body["message"].as_str().unwrap_or("the registry sent a malformed response");
         let code = body["error_code"].as_i64().unwrap_or(response.status.into());
-        Err(RegistryError::Refused(ErrorReport::parse_as(
-            RegistryErrorKind::from_code(code),
-            message,
-        )))
+        Err(RegistryError::Refused(
+            ErrorReport::from_wire(message).with_kind(RegistryErrorKind::from_code(code)),
+        ))
     }
 }

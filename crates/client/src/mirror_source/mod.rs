@@ -9,6 +9,7 @@ mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use error_report::{ErrorReport, ToReport, hinted};
 use wire::ErrorCode;
 use wire::mirror::{Problem, ProblemReason};
 
@@ -57,7 +58,7 @@ impl TopicListing {
     /// Returns a problem for each topic in [`Self::errors`].
     pub fn problems(&self) -> impl Iterator<Item = (&String, Problem)> {
         self.errors.iter().map(|(name, error)| {
-            let message = format!("topic {name}: {}", explain(error));
+            let message = explain(error).context(format_args!("topic {name}"));
             (name, Problem { reason: ProblemReason::TopicNotMirrored, message })
         })
     }
@@ -75,13 +76,13 @@ pub fn is_denied(error: &Error) -> bool {
 }
 
 /// Describes why a topic or group could not be read, without its name.
-pub fn explain(error: &Error) -> String {
+pub fn explain(error: &Error) -> ErrorReport {
     match error.code() {
         _ if is_denied(error) => {
-            "the source's user may not describe it; hint: allow that, or leave it out".to_owned()
+            hinted("the source's user may not describe it", "allow that, or leave it out")
         }
-        Some(code) => format!("the source returned {}", code.name()),
-        None => error.to_string(),
+        Some(code) => format!("the source returned {}", code.name()).into(),
+        None => error.to_report(),
     }
 }
 

@@ -41,7 +41,7 @@ impl DescribedSettings {
                 SourceSettings::Unsupported
             }
             _ if is_denied(error) => SourceSettings::Denied,
-            _ => SourceSettings::Failed(format!("its settings cannot be read: {}", explain(error))),
+            _ => SourceSettings::Failed(explain(error).context("its settings cannot be read")),
         };
         Self { settings, own_keys: BTreeSet::new(), former_link: None }
     }

@@ -78,7 +78,7 @@ impl Drop for Reporter {
             self.set(State::Failed(Box::new(Error::NotDelivered {
                 partition: "the record".to_owned(),
                 after: Duration::ZERO,
-                last_error: "the producer was dropped".to_owned(),
+                last_error: "the producer was dropped".into(),
             })));
         }
     }

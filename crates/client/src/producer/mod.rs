@@ -552,7 +552,7 @@ impl Inner {
             return Err(Error::NotDelivered {
                 partition: partition.to_string(),
                 after: waited,
-                last_error: "timed out behind earlier records".to_owned(),
+                last_error: "timed out behind earlier records".into(),
             });
         }
         let mut encoded: Option<(Bytes, Option<ProducerIdentity>)> = None;

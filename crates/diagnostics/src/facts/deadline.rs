@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::Admin;
+use error_report::hinted;
 use world::Clock;
 
 use super::Facts;
@@ -35,7 +36,7 @@ impl Deadline {
     ) -> bool {
         let has_completed = self.clock.timeout_at(self.at, Box::pin(step(facts))).await.is_some();
         if !has_completed {
-            facts.record_unknown(subject, &"the brokers took too long; hint: raise --timeout");
+            facts.record_unknown(subject, &hinted("the brokers took too long", "raise --timeout"));
         }
         has_completed
     }

@@ -2,6 +2,7 @@
 
 use client::admin::mirrors::{DescribedMirror, MirrorState};
 use client::{Admin, Error};
+use error_report::ErrorReport;
 use serde::{Deserialize, Serialize};
 
 use super::Facts;
@@ -22,7 +23,7 @@ pub struct MirrorFacts {
     /// Whether the lag is shrinking.
     pub is_catching_up: bool,
     /// The reason and message of each problem.
-    pub problems: Vec<(String, String)>,
+    pub problems: Vec<(String, ErrorReport)>,
 }
 
 /// Fills [`Facts::mirrors`].
@@ -51,7 +52,7 @@ fn to_facts(mirror: &DescribedMirror) -> MirrorFacts {
         problems: mirror
             .problems
             .iter()
-            .map(|it| (it.reason.to_string(), it.message.to_string()))
+            .map(|it| (it.reason.to_string(), ErrorReport::from_wire(&it.message)))
             .collect(),
     }
 }

@@ -27,6 +27,7 @@ use std::time::Duration;
 use crds::cluster::ClusterReason;
 use crds::conditions::{self, READY};
 use crds::{Condition, Resource};
+use error_report::ErrorReport;
 use serde::{Deserialize, Serialize};
 use wire::private::health::DegradedReason;
 
@@ -102,7 +103,7 @@ pub struct Facts {
     /// The declared resources and their conditions.
     pub resources: Vec<ResourceFacts>,
     /// Why `klamm up` cannot read files or documents.
-    pub file_errors: Vec<String>,
+    pub file_errors: Vec<ErrorReport>,
     /// The error with which a broker refused to list its groups.
     pub groups_error: Option<String>,
     /// Whether a group that the user may see could not be read.
@@ -124,7 +125,7 @@ pub struct BrokerFacts {
     pub is_up: bool,
     /// Why a node that runs is not up yet, as its `/readyz` says.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub startup_wait: Option<String>,
+    pub startup_wait: Option<ErrorReport>,
     /// Whether the node is advertised to clients. A dedicated controller is not.
     pub is_serving: bool,
     /// Whether the broker is draining, cordoned or about to stop.

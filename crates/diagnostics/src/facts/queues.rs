@@ -5,6 +5,7 @@ use std::fmt;
 
 use client::TopicPartition;
 use client::admin::{JobCounts, ShareOffset};
+use error_report::hinted;
 use serde::{Deserialize, Serialize};
 
 /// A queue's jobs in one topic.
@@ -82,7 +83,7 @@ pub struct Obstacle {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; hint: {}", self.problem, self.remedy)
+        hinted(&self.problem, self.remedy).fmt(f)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::{Cluster, ClusterOptions};
+use error_report::ErrorReport;
 use futures_util::future::join_all;
 use wire::{DescribeBrokersRequest, ErrorCode, Tag, TaggedFields};
 
@@ -13,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns why the node at `address` does not serve, if it runs and says so. `cluster` has the
 /// connection settings.
-pub async fn wait_of(cluster: &Cluster, address: &str) -> Option<String> {
+pub async fn wait_of(cluster: &Cluster, address: &str) -> Option<ErrorReport> {
     let options = ClusterOptions {
         bootstrap: vec![address.to_owned()],
         only_bootstrap: true,
@@ -28,7 +29,7 @@ pub async fn wait_of(cluster: &Cluster, address: &str) -> Option<String> {
     let response =
         cluster.world().clock.timeout(TIMEOUT, node.send_to_any(&request)).await?.ok()?;
     let is_waiting = response.error_code == ErrorCode::BrokerNotAvailable.number();
-    if is_waiting { response.error_message.map(|reason| reason.to_string()) } else { None }
+    if is_waiting { response.error_message.as_deref().map(ErrorReport::from_wire) } else { None }
 }
 
 /// Adds the waits of the registered nodes that are not up.

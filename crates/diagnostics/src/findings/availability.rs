@@ -64,8 +64,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
 
 fn starting_findings(facts: &Facts) -> Vec<Finding> {
     let waits = facts.brokers.iter().filter_map(|(id, it)| Some((id, it.startup_wait.as_ref()?)));
-    let finding = |(id, wait): (&i32, &String)| {
-        let ErrorReport { message, hint, .. } = ErrorReport::parse(wait);
+    let finding = |(id, wait): (&i32, &ErrorReport)| {
+        let ErrorReport { message, hint, .. } = wait.clone();
         let remedy = hint.unwrap_or_else(|| {
             "check what it waits for; a restart would only begin the wait again".to_owned()
         });
@@ -146,7 +146,7 @@ mod tests {
         let mut facts = healthy();
         let broker = facts.brokers.get_mut(&3).unwrap();
         broker.is_up = false;
-        broker.startup_wait = Some("starting: waiting for 12 logs to load".to_owned());
+        broker.startup_wait = Some("starting: waiting for 12 logs to load".into());
         facts.topics.get_mut("orders").unwrap().partitions.get_mut(&0).unwrap().isr = vec![1, 2];
         let findings = find(&facts);
         let expected = "broker 3 runs, but does not serve: starting: waiting for 12 logs to load";

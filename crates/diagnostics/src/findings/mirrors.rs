@@ -50,7 +50,7 @@ fn problems(mirror: &MirrorFacts) -> impl Iterator<Item = Finding> {
                 ),
                 _ => (Urgency::Soon, "mirror-degraded", "remove the cause"),
             };
-            let ErrorReport { message: cause, hint, .. } = ErrorReport::parse(message);
+            let ErrorReport { message: cause, hint, .. } = message;
             let action = hint.as_deref().unwrap_or(action);
             let status = suggested_command("mirror status", &mirror.name, "");
             let problem = format!("mirror {}: {cause}", mirror.name);
@@ -102,7 +102,7 @@ mod tests {
             read_only_topics: vec!["orders".to_owned()],
             lag_ms: Some(lag_ms),
             is_catching_up,
-            problems: reasons.iter().map(|it| ((*it).to_owned(), "cause".to_owned())).collect(),
+            problems: reasons.iter().map(|it| ((*it).to_owned(), "cause".into())).collect(),
             ..MirrorFacts::default()
         };
         find(&Facts { mirrors: vec![mirror], ..Facts::default() })

@@ -21,7 +21,7 @@ const LOSS_REPORTED_MS: i64 = 86_400_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let invalid = facts.file_errors.iter().map(|error| {
-        let ErrorReport { message, hint, .. } = ErrorReport::parse(error);
+        let ErrorReport { message, hint, .. } = error;
         Finding::new(
             Urgency::Soon,
             "invalid-file",
@@ -170,8 +170,12 @@ fn is_older_than(facts: &Facts, condition: &Condition, age_ms: i64) -> bool {
     since.is_ok_and(|time| facts.collected_at_ms - time.as_millisecond() > age_ms)
 }
 
+fn report_of(condition: &Condition) -> ErrorReport {
+    ErrorReport::from_wire(&condition.message)
+}
+
 fn asks_for_action(condition: &Condition) -> bool {
-    ErrorReport::parse(&condition.message).hint.is_some()
+    report_of(condition).hint.is_some()
 }
 
 /// Builds a finding from a condition by splitting its message into the problem and the remedy.
@@ -181,7 +185,7 @@ fn condition_finding(
     urgency: Urgency,
     name: &'static str,
 ) -> Finding {
-    let ErrorReport { message, hint, .. } = ErrorReport::parse(&condition.message);
+    let ErrorReport { message, hint, .. } = report_of(condition);
     let remedy = hint
         .unwrap_or_else(|| format!("docs/reference/resources.md explains {}", condition.reason));
     Finding::new(urgency, name, format!("{resource}: {}: {message}", condition.reason), remedy)

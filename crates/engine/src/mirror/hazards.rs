@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use error_report::hinted;
 use wire::mirror::{Drift, Problem, ProblemReason};
 
 use super::{Area, CopyLog, GroupEvidence, Inventory, PartitionEvidence, Progress, SourceLog};
@@ -30,26 +31,36 @@ impl Progress {
         let unread = Vec::from_iter(unread.filter(|(_, count)| *count > 0));
         if let Some((first, _)) = unread.first() {
             let count: i64 = unread.iter().map(|(_, count)| count).sum();
-            let message = format!(
-                "group {id} would skip {count} record(s), as in {first}, which only the source has; hint: let it \
-                 catch up or reset it there, or copy the partition again with `klamm mirror repair`"
+            let message = hinted(
+                format!(
+                    "group {id} would skip {count} record(s), as in {first}, which only the \
+                     source has"
+                ),
+                "let it catch up or reset it there, or copy the partition again with `klamm \
+                 mirror repair`",
             );
-            hazards.push(Problem { reason: ProblemReason::UnreadRecords, message });
+            hazards.push(Problem::new(ProblemReason::UnreadRecords, message));
         }
         if group.finished_jobs > 0 {
-            let message = format!(
-                "queue {id} would repeat {} finished job(s), which follow an unfinished one; hint: drain it in the source first",
-                group.finished_jobs
+            let message = hinted(
+                format!(
+                    "queue {id} would repeat {} finished job(s), which follow an unfinished one",
+                    group.finished_jobs
+                ),
+                "drain it in the source first",
             );
-            hazards.push(Problem { reason: ProblemReason::JobsRepeat, message });
+            hazards.push(Problem::new(ProblemReason::JobsRepeat, message));
         }
         if group.drift != Drift::default() {
             let Drift { behind, ahead } = group.drift;
-            let message = format!(
-                "group {id} has its own offsets here, and would repeat {behind} and skip {ahead} record(s) compared \
-                 with the source; hint: to get the source's, stop its consumers here and delete the group here"
+            let message = hinted(
+                format!(
+                    "group {id} has its own offsets here, and would repeat {behind} and skip \
+                     {ahead} record(s) compared with the source"
+                ),
+                "to get the source's, stop its consumers here and delete the group here",
             );
-            hazards.push(Problem { reason: ProblemReason::GroupMoves, message });
+            hazards.push(Problem::new(ProblemReason::GroupMoves, message));
         }
         hazards
     }
@@ -76,11 +87,12 @@ impl Inventory {
                 && self.has_problem(Area::Topics, topic, ProblemReason::ShorterRetention)
         });
         let describe = |(topic, count): (&str, i64)| {
-            let message = format!(
-                "topic {topic} lacks {count} older record(s) of the source; hint: to keep them, raise its retention \
-                 here, and copy it again with `klamm mirror repair`"
+            let message = hinted(
+                format!("topic {topic} lacks {count} older record(s) of the source"),
+                "to keep them, raise its retention here, and copy it again with `klamm mirror \
+                 repair`",
             );
-            Problem { reason: ProblemReason::RecordsLeftBehind, message }
+            Problem::new(ProblemReason::RecordsLeftBehind, message)
         };
         removed.into_iter().map(describe).collect()
     }

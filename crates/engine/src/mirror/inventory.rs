@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use error_report::ErrorReport;
 use wire::mirror::{Drift, MirrorSpec, Problem, ProblemReason, StopReason};
 
 use crate::{Offset, TopicPartition};
@@ -115,7 +116,7 @@ pub enum SourceLog {
     /// The source has confirmed that the topic does not exist.
     Deleted,
     /// It could not be read, for this cause.
-    Unknown(String),
+    Unknown(ErrorReport),
     /// Its leader has responded.
     Read {
         start: Offset,
@@ -223,10 +224,11 @@ pub(super) fn partition_faults<'a>(
         |(Problem { reason, message }, names): (Problem, Vec<&TopicPartition>)| match names.len()
             - 1
         {
-            0 => Problem::new(reason, format_args!("{}: {message}", names[0])),
-            others => {
-                Problem::new(reason, format_args!("{} and {others} more: {message}", names[0]))
-            }
+            0 => Problem::new(reason, message.context(names[0])),
+            others => Problem::new(
+                reason,
+                message.context(format_args!("{} and {others} more", names[0])),
+            ),
         };
     by_cause.into_iter().map(describe).collect()
 }

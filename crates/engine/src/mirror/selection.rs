@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use error_report::{ErrorReport, hinted};
 use patterns::Re2;
 use wire::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use wire::mirror::{MirrorSpec, Problem, ProblemReason};
@@ -125,7 +126,10 @@ impl Selection {
 
     /// Reports that the source refuses to list the groups that have settings, unless all are named.
     pub fn hidden_settings_notice(&self) -> Option<Problem> {
-        let message = "the source hides the settings of groups that have not run yet; hint: allow DescribeConfigs on the cluster, or name each group";
+        let message = hinted(
+            "the source hides the settings of groups that have not run yet",
+            "allow DescribeConfigs on the cluster, or name each group",
+        );
         (!self.is_literal(NameKind::Group))
             .then(|| Problem::new(ProblemReason::PartlyVisible, message))
     }
@@ -142,8 +146,9 @@ impl Selection {
         let mut notices = Vec::new();
         for (pattern, compiled) in self.patterns(kind) {
             if denied_probes.iter().any(|probe| compiled.matches(probe)) {
-                let message = format!(
-                    "the source may hide {kind}s that match {pattern} from its user; hint: allow Describe on all of them, or name each {kind}"
+                let message = hinted(
+                    format!("the source may hide {kind}s that match {pattern} from its user"),
+                    format!("allow Describe on all of them, or name each {kind}"),
                 );
                 notices.push(Problem::new(ProblemReason::PartlyVisible, message));
             } else if unmatched.contains(&pattern.as_str()) {
@@ -267,13 +272,15 @@ fn matches_any(patterns: &[Re2], text: &str) -> bool {
 ///
 /// # Errors
 /// The first violation.
-pub fn check_spec(name: &str, spec: &MirrorSpec) -> Result<(), String> {
+pub fn check_spec(name: &str, spec: &MirrorSpec) -> Result<(), ErrorReport> {
     for name in [name].into_iter().chain(spec.credentials.as_deref()) {
         let is_valid = name.len() <= 200
             && name.starts_with(|it: char| it.is_ascii_alphanumeric())
             && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
         if !is_valid {
-            return Err(format!("invalid name {name:?}: use up to 200 letters, digits and . _ -"));
+            return Err(
+                format!("invalid name {name:?}: use up to 200 letters, digits and . _ -").into()
+            );
         }
     }
     let lists = [&spec.bootstrap, &spec.topics, &spec.exclude_topics, &spec.groups, &spec.scope];
@@ -282,7 +289,8 @@ pub fn check_spec(name: &str, spec: &MirrorSpec) -> Result<(), String> {
     {
         return Err(format!(
             "a list may have {LIST_ITEMS_MAX} items, and an item {TEXT_BYTES_MAX} bytes"
-        ));
+        )
+        .into());
     }
     let is_address = |it: &&String| {
         let is_host = |it: &str| !it.is_empty() && !it.contains(['/', '@', ' ', ',']);
@@ -297,7 +305,7 @@ pub fn check_spec(name: &str, spec: &MirrorSpec) -> Result<(), String> {
     } else if spec.topics.is_empty() {
         "a mirror needs a topic pattern"
     } else if spec.rate_limit == Some(0) {
-        "the rate limit must be positive; hint: pause the mirror instead"
+        return Err(hinted("the rate limit must be positive", "pause the mirror instead"));
     } else if spec.replication_factor.is_some_and(|it| it < 1) {
         "the replication factor must be positive"
     } else if spec.schema_registry.as_deref().is_some_and(|it| !is_url(it)) {
@@ -305,9 +313,9 @@ pub fn check_spec(name: &str, spec: &MirrorSpec) -> Result<(), String> {
     } else if !spec.scope.is_empty() && (spec.acls || spec.schema_registry.is_some()) {
         "a mirror that is limited to some names cannot copy ACLs or schemas"
     } else {
-        return Selection::new(spec).map(drop);
+        return Selection::new(spec).map(drop).map_err(ErrorReport::from);
     };
-    Err(problem.to_owned())
+    Err(problem.into())
 }
 
 #[cfg(test)]
@@ -352,7 +360,7 @@ mod tests {
         let notices = selection.listing_notices(NameKind::Topic, &listed, &denied);
         assert_eq!(notices.len(), 3, "{notices:?}");
         for (notice, text) in notices.iter().zip(["no topic b", "may hide", "matches x[0-9]"]) {
-            assert!(notice.message.contains(text), "{notice:?}");
+            assert!(notice.message.to_string().contains(text), "{notice:?}");
         }
     }
 
@@ -416,7 +424,7 @@ mod tests {
             (MirrorSpec { schema_registry: Some("http://u:p@host".into()), ..spec() }, "URL"),
             (MirrorSpec { scope: vec!["a".into()], acls: true, ..spec() }, "limited"),
         ] {
-            assert!(check_spec("a", &spec).unwrap_err().contains(cause), "{cause}");
+            assert!(check_spec("a", &spec).unwrap_err().message.contains(cause), "{cause}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The topic settings that a mirror copies, and how other products spell their values.
 
 use config::{Durability, Properties, TopicConfig};
+use error_report::hinted;
 use wire::mirror::{Problem, ProblemReason, SourceSettings};
 
 /// The topic settings that follow the source. The others describe its brokers and disks.
@@ -106,13 +107,15 @@ pub fn unread_settings(
         SourceSettings::Denied if is_chosen("retention.ms") && is_chosen("cleanup.policy") => {
             return Some(local());
         }
-        SourceSettings::Unsupported => {
-            "the source does not describe settings; hint: create the topic here, with the retention that it needs"
-        }
-        SourceSettings::Denied => {
-            "its settings cannot be read; hint: allow DescribeConfigs in the source, or set retention.ms and cleanup.policy here"
-        }
-        SourceSettings::Failed(cause) => cause,
+        SourceSettings::Unsupported => hinted(
+            "the source does not describe settings",
+            "create the topic here, with the retention that it needs",
+        ),
+        SourceSettings::Denied => hinted(
+            "its settings cannot be read",
+            "allow DescribeConfigs in the source, or set retention.ms and cleanup.policy here",
+        ),
+        SourceSettings::Failed(cause) => cause.clone(),
     };
     Some(Problem::new(ProblemReason::SettingsNotCopied, cause))
 }

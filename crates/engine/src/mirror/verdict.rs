@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use error_report::{ErrorReport, ToReport, hinted};
 use wire::mirror::{MirrorSpec, Problem, ProblemReason};
 
 use super::inventory::partition_faults;
@@ -123,17 +124,17 @@ pub fn decide_cut_over(inventory: &Inventory, scope: &CutOverScope<'_>) -> Verdi
     }
 }
 
-fn catching_up(message: impl std::fmt::Display) -> Problem {
+fn catching_up(message: impl ToReport) -> Problem {
     Problem::new(ProblemReason::CatchingUp, message)
 }
 
 fn not_accepted(hazard: &Problem) -> Problem {
     let Problem { reason, message } = hazard;
-    Problem::new(ProblemReason::NotAccepted, format_args!("{}: {message}", reason.name()))
+    Problem::new(ProblemReason::NotAccepted, message.clone().context(reason.name()))
 }
 
-fn in_use(message: String) -> Problem {
-    Problem { reason: ProblemReason::SourceInUse, message }
+fn in_use(message: ErrorReport) -> Problem {
+    Problem::new(ProblemReason::SourceInUse, message)
 }
 
 /// What is known of an offset during the last [`QUIET_PERIOD`].
@@ -172,7 +173,7 @@ impl Review<'_> {
             unmatched.extend(part.unmatched(kind, &names).into_iter().map(str::to_owned));
             for pattern in unmatched {
                 let message = format!("the mirror has no {kind} that matches {pattern}");
-                self.obstacles.push(Problem { reason, message });
+                self.obstacles.push(Problem::new(reason, message));
             }
         }
     }
@@ -218,8 +219,9 @@ impl Review<'_> {
         match self.activity(end) {
             Activity::Quiet => {}
             Activity::Changed => {
-                return Err(in_use(format!(
-                    "{name} is still written to in the source; hint: stop its producers"
+                return Err(in_use(hinted(
+                    format!("{name} is still written to in the source"),
+                    "stop its producers",
                 )));
             }
             Activity::NotWatched => {
@@ -229,8 +231,9 @@ impl Review<'_> {
         let end = end.offset;
         match last_stable {
             None => Err(catching_up(format_args!("{name} may have an open transaction"))),
-            Some(last_stable) if last_stable != end => Err(in_use(format!(
-                "{name} has an open transaction in the source; hint: wait for it to end or time out"
+            Some(last_stable) if last_stable != end => Err(in_use(hinted(
+                format!("{name} has an open transaction in the source"),
+                "wait for it to end or time out",
             ))),
             Some(_) if copy.high_watermark != end || copy.end != end => {
                 Err(catching_up(format_args!(
@@ -255,8 +258,9 @@ impl Review<'_> {
         };
         self.check_dead_letter_topic(id, group)?;
         let still_reading = || {
-            in_use(format!(
-                "group {id} is still reading in the source; hint: stop its consumers; Kafka Streams stays in its group for 45 seconds after that"
+            in_use(hinted(
+                format!("group {id} is still reading in the source"),
+                "stop its consumers; Kafka Streams stays in its group for 45 seconds after that",
             ))
         };
         let is_chosen = self.scope.has_group(id);
@@ -283,8 +287,9 @@ impl Review<'_> {
                 return Err(still_reading());
             }
             if offset.has_pending_dead_letters {
-                return Err(in_use(format!(
-                    "group {id} has dead letters that the source has not written; hint: check its dead-letter topic there"
+                return Err(in_use(hinted(
+                    format!("group {id} has dead letters that the source has not written"),
+                    "check its dead-letter topic there",
                 )));
             }
             if offset.stored != Some(offset.position.min(end.offset)) {
@@ -307,10 +312,11 @@ impl Review<'_> {
         let Some(topic) = group.dead_letter_topic.as_deref().filter(stays_read_only) else {
             return Ok(());
         };
-        let message = format!(
-            "the dead-letter topic {topic} of group {id} would stay read-only; hint: cut it over too, or give the group another one here"
+        let message = hinted(
+            format!("the dead-letter topic {topic} of group {id} would stay read-only"),
+            "cut it over too, or give the group another one here",
         );
-        Err(Problem { reason: ProblemReason::GroupsNotCopied, message })
+        Err(Problem::new(ProblemReason::GroupsNotCopied, message))
     }
 
     /// A client may have changed a setting or registered a schema just before its last write, so the

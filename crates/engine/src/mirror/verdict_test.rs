@@ -141,7 +141,7 @@ macro_rules! waits {
 waits! {
     waits_for_a_first_reading: CatchingUp if |it| it.progress = None;
     waits_for_a_complete_listing: GroupsNotCopied if |it| it.reading().gaps.push(Problem::new(GroupsNotCopied, ""));
-    waits_for_the_sources_leader: SourceUnavailable if |it| it.partition().source = SourceLog::Unknown(String::new());
+    waits_for_the_sources_leader: SourceUnavailable if |it| it.partition().source = SourceLog::Unknown("".into());
     waits_for_producers: SourceInUse if |it| it.source(BUSY, Some(7));
     waits_until_a_partition_was_watched: CatchingUp if |it| it.source(NEW, Some(7));
     waits_for_an_open_transaction: SourceInUse if |it| it.source(QUIET, Some(3));
@@ -206,6 +206,7 @@ fn each_hazard_waits_with_its_count_until_it_is_accepted_by_name() {
         else {
             panic!("{hazard:?} does not wait");
         };
+        let message = message.to_string();
         assert!(message.starts_with(hazard.name()) && message.contains(text), "{message}");
         assert!(inventory.problems().iter().any(|it| it.reason == hazard));
         assert_eq!(inventory.obstacles(None, &[hazard]), []);

@@ -6,6 +6,8 @@ mod properties;
 
 use std::collections::BTreeMap;
 
+use error_report::{ErrorReport, hinted};
+
 use self::escape::Escape;
 use self::properties::constant;
 use crate::syntax::{Assertion, Folding, Node, Repeat, Set, Tree, UNBOUNDED};
@@ -68,7 +70,7 @@ pub(crate) fn parse(pattern: &str, dialect: Dialect) -> Result<Tree> {
     Ok(Tree { root, group_count: parser.group_count, group_names: parser.group_names })
 }
 
-fn invalid<T>(cause: impl Into<String>) -> Result<T> {
+fn invalid<T>(cause: impl Into<ErrorReport>) -> Result<T> {
     Err(Error::Invalid(cause.into()))
 }
 
@@ -227,7 +229,7 @@ impl Parser {
         let is_repetition = counts.is_some() && self.accept(&format!("{{{text}}}"));
         let counts = if is_repetition { counts } else { None };
         match counts {
-            None if is_java => invalid(r"'{' starts no repetition; hint: write \{"),
+            None if is_java => invalid(hinted("'{' starts no repetition", r"write \{")),
             Some((min, max))
                 if min > max.min(count_max) || (max > count_max && max != UNBOUNDED) =>
             {

@@ -286,14 +286,19 @@ impl<'a> Parser<'a> {
 
     fn comparison(&mut self, accepted: &'static [Ordering], field: &Field) -> Result<Test> {
         if let (Field::Timestamp, Ok(number @ 0..)) = (field, self.peek_name("").0.parse()) {
-            check_milliseconds(number)?;
+            check_milliseconds(number).map_err(|problem| problem.message)?;
         }
         match (self.literal()?, field) {
             (Literal::Null, _) if accepted != [Equal] => {
                 Err("only = and != compare with null".to_owned())
             }
             (Literal::Text(time), Field::Timestamp) => {
-                let number = Number::parse(parse_absolute(&time)?.to_string().as_bytes());
+                let number = Number::parse(
+                    parse_absolute(&time)
+                        .map_err(|problem| problem.message)?
+                        .to_string()
+                        .as_bytes(),
+                );
                 Ok(Test::Compare(accepted, Literal::Number(number.expect("it is an integer"))))
             }
             (literal, _) => Ok(Test::Compare(accepted, literal)),

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use error_report::ErrorReport;
 
 use super::{Buffer, Format, InputError, Item, Result, line_breaks};
 use crate::json::{self, DEPTH_MAX};
@@ -148,17 +149,18 @@ pub(super) struct Records {
 impl Format for Records {
     fn next(&mut self, buffer: &mut Buffer) -> Result<Option<Item>> {
         let Some((line, object)) = self.splitter.next(buffer)? else { return Ok(None) };
-        let error = |cause: String| InputError {
+        let error = |cause: ErrorReport| InputError {
             line,
-            problem: invalid(format_args!("invalid record: {cause}")).or_hint(RECORD_HINT),
+            problem: invalid(cause).context("invalid record").or_hint(RECORD_HINT),
         };
         let parsed = record_json::parse(&object, Embedding::Record).map_err(error)?;
         match parsed.unknown_field {
             // This is more likely a plain value that happens to have a field with such a name.
             Some(name) if !parsed.has_value || parsed.is_value_nested => {
-                return Err(error(format!(
-                    "it has the unknown field {name:?} and no \"value\" that is a string"
-                )));
+                return Err(error(
+                    format!("it has the unknown field {name:?} and no \"value\" that is a string")
+                        .into(),
+                ));
             }
             Some(name) if !std::mem::replace(&mut self.has_warned_of_field, true) => {
                 buffer.warn(line, format_args!("ignoring unknown JSON fields such as {name:?}"));

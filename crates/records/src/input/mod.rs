@@ -5,6 +5,7 @@ mod json;
 mod lines;
 
 use bytes::{Buf, BytesMut};
+use error_report::ToReport;
 
 pub use self::csv::CsvOptions;
 pub use self::json::ObjectOptions;
@@ -46,7 +47,7 @@ pub struct InputError {
 }
 
 impl InputError {
-    fn new(line: u64, cause: impl std::fmt::Display) -> Self {
+    fn new(line: u64, cause: impl ToReport) -> Self {
         Self { line, problem: invalid(cause) }
     }
 
@@ -69,7 +70,7 @@ struct Buffer {
 }
 
 impl Buffer {
-    fn error(&self, cause: impl std::fmt::Display) -> InputError {
+    fn error(&self, cause: impl ToReport) -> InputError {
         InputError::new(self.line, cause)
     }
 

@@ -8,6 +8,7 @@ use crate::filter::{Doubt, Filter, Verdict};
 use bytes::Bytes;
 use client::admin::schemas::RegistryError;
 use client::{Admin, ConsumedRecord};
+use error_report::ToReport;
 
 use super::Result;
 use super::memory::RECORD_OVERHEAD;
@@ -160,7 +161,7 @@ impl Decoding {
                     }
                     found.is_schema_denied[index] = failure == Failure::Denied;
                     let scope = if failure == Failure::NotServed { None } else { id };
-                    Some(Err(self.refusals.entry(scope).or_insert(error).message()))
+                    Some(Err(self.refusals.entry(scope).or_insert(error).to_report().message))
                 }
             };
         }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
+use error_report::{ErrorReport, ToReport};
 use serde_json::{Value, json};
 
 /// Why records were left out.
@@ -61,7 +62,7 @@ pub struct Gap {
     /// How many of those are affected. An unavailable partition counts as one.
     pub count: i64,
     /// The first error, if there was one.
-    pub cause: String,
+    pub cause: ErrorReport,
 }
 
 impl Gap {
@@ -71,31 +72,26 @@ impl Gap {
             partition,
             count: offsets.end - offsets.start,
             offsets: Some(offsets),
-            cause,
+            cause: cause.into(),
         }
     }
 
-    pub(super) fn unavailable(partition: i32, cause: impl fmt::Display) -> Self {
+    pub(super) fn unavailable(partition: i32, cause: impl ToReport) -> Self {
         Self {
             reason: Reason::Unavailable,
             partition,
             offsets: None,
             count: 1,
-            cause: cause.to_string(),
+            cause: cause.to_report(),
         }
     }
 
     /// Names the partition, the offsets and the cause.
-    pub fn place(&self) -> String {
+    pub fn place(&self) -> ErrorReport {
         let offsets =
             self.offsets.as_ref().map(|it| format!(", offsets {} to {}", it.start, it.end - 1));
-        let separator = if self.cause.is_empty() { "" } else { ": " };
-        format!(
-            "partition {}{}{separator}{}",
-            self.partition,
-            offsets.unwrap_or_default(),
-            self.cause
-        )
+        let place = format!("partition {}{}", self.partition, offsets.unwrap_or_default());
+        if self.cause.message.is_empty() { place.into() } else { self.cause.clone().context(place) }
     }
 
     /// Its form in the HTTP API.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use crate::position::{self, Start};
 use client::admin::OffsetSpec;
 use client::{Isolation, TopicPartition};
+use error_report::ToReport;
 use futures_util::future::join_all;
 use wire::ErrorCode;
 use wire::Uuid;
@@ -141,7 +142,8 @@ impl Reader {
                     Err(problem)
                         if problem.is_outage() && (position.is_some() || self.query.may_skip) =>
                     {
-                        self.obstacles.insert(index, Gap::unavailable(index, problem.message()));
+                        self.obstacles
+                            .insert(index, Gap::unavailable(index, problem.to_report().message));
                         let Some(position) = position else {
                             self.unplaced.insert(index);
                             continue;

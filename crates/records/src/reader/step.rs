@@ -8,6 +8,7 @@ use crate::filter::{Doubt, Verdict};
 use client::admin::OffsetSpec;
 use client::consumer::batches::{BatchFetch, StoredBatch, Wanted};
 use client::{ConsumedRecord, Isolation, TopicPartition};
+use error_report::{ErrorReport, ToReport};
 use futures_util::future::join_all;
 use wire::ErrorCode;
 
@@ -46,7 +47,7 @@ struct Lane {
     skipped: BTreeMap<Reason, (Vec<Range<i64>>, String)>,
     failing_since: Option<Duration>,
     /// Why the step has given up on it.
-    outage: Option<String>,
+    outage: Option<ErrorReport>,
 }
 
 impl Lane {
@@ -199,7 +200,7 @@ impl Stepper<'_> {
                     has_failed = true;
                     let since = *lane.failing_since.get_or_insert(asked_at);
                     if self.reader.now() > since + self.reader.admin.cluster().options().retry_for {
-                        lane.outage = Some(error.to_string());
+                        lane.outage = Some(error.to_report());
                     }
                 }
                 Err(error) => return Err(error.into()),
@@ -209,7 +210,7 @@ impl Stepper<'_> {
             for lane in lanes.values_mut().filter(|it| it.is_open() && it.rank.is_first()) {
                 lane.outage = Some(
                     "its leader returns no records; remote storage may be slow, or a quota used up"
-                        .to_owned(),
+                        .into(),
                 );
             }
         }
@@ -319,7 +320,7 @@ impl Stepper<'_> {
                 lane.skip(
                     Reason::Unreadable,
                     batch.header.base_offset..batch.header.next_offset(),
-                    || problem.message(),
+                    || problem.to_report().message,
                 );
                 Ok(true)
             }

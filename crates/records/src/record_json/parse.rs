@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use bytes::Bytes;
+use error_report::{ErrorReport, ToReport};
 
 use crate::codec::Part;
 use crate::writer::{Draft, Headers, SchemaReference};
@@ -45,7 +46,7 @@ pub struct Parsed {
 }
 
 /// The error starts with the name of a field.
-type Result<T> = std::result::Result<T, String>;
+type Result<T> = std::result::Result<T, ErrorReport>;
 
 /// The members that describe a key or a value. Each is `None` if it is null or missing.
 #[derive(Clone, Copy, Default)]
@@ -115,7 +116,7 @@ impl PartFields<'_> {
         let name = part.name();
         let Some(content) = self.content else {
             let decode = |it| base64(it).ok_or_else(|| format!("{name}Base64 must be in Base64"));
-            return self.base64.map(decode).transpose();
+            return Ok(self.base64.map(decode).transpose()?);
         };
         let source = || String::from_utf8_lossy(content);
         Ok(Some(match embedding {
@@ -173,7 +174,7 @@ fn read_timestamp(value: &[u8], is_copy: bool) -> Result<i64> {
     let text = text.strip_suffix(".0").unwrap_or(&text);
     match text.parse() {
         Ok(ms) if is_copy || ms == NO_TIMESTAMP => Ok(ms),
-        _ => time::parse_absolute(text).map_err(|cause| format!("timestamp: {cause}")),
+        _ => time::parse_absolute(text).map_err(|cause| cause.to_report().context("timestamp")),
     }
 }
 
@@ -202,7 +203,7 @@ fn read_headers(list: &[u8], embedding: Embedding, count_max: usize) -> Result<H
         } else {
             String::new()
         };
-        format!("headers must be an array of {limit}objects, each with {fields}")
+        format!("headers must be an array of {limit}objects, each with {fields}").into()
     })
 }
 
@@ -266,8 +267,8 @@ mod tests {
         for time in ["5000", "5000.0", "\"5000\"", "\"1970-01-01T00:00:05Z\""] {
             assert_eq!(timestamp(time), Ok(Some(5000)));
         }
-        assert!(timestamp("5.5").unwrap_err().contains("invalid time"));
-        assert!(timestamp("1795251600").unwrap_err().contains("looks like seconds"));
+        assert!(timestamp("5.5").unwrap_err().message.contains("invalid time"));
+        assert!(timestamp("1795251600").unwrap_err().message.contains("looks like seconds"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use client::{
     Admin, Cluster, ConsumedRecord, Delivered, Isolation, ProducerRecord, TopicMetadata,
     TopicPartition,
 };
+use error_report::ToReport;
 
 use super::destination::{Destination, SendError};
 use super::losses::LossCheck;
@@ -491,7 +492,10 @@ impl Redrive<'_> {
                 (Decoded::Failed(error), _) => {
                     return Err(Error::new(
                         ProblemKind::Unreadable,
-                        format!("cannot decode the {} for the filter: {error}", part.name()),
+                        error.to_report().context(format_args!(
+                            "cannot decode the {} for the filter",
+                            part.name()
+                        )),
                     ));
                 }
             }

@@ -9,6 +9,7 @@ use client::{
     Admin, Cluster, ConsumedRecord, Consumer, ConsumerOptions, Isolation, TopicMetadata,
     TopicPartition,
 };
+use error_report::{ErrorReport, ToReport};
 use wire::queue::Provenance;
 use wire::{ErrorCode, Uuid};
 
@@ -47,7 +48,7 @@ pub(super) struct Source {
     metadata: Option<TopicMetadata>,
     pub(super) provenance: Provenance,
     /// Why partitions are not read again in this run.
-    unavailable: BTreeMap<i32, String>,
+    unavailable: BTreeMap<i32, ErrorReport>,
     /// The last read. Dead letters often refer to neighbouring records.
     originals: Vec<ConsumedRecord>,
     sent: BTreeMap<Origin, Identity>,
@@ -119,7 +120,7 @@ impl Source {
                 Ok(Some(presence)) => return Ok(presence),
                 Ok(None) => uncompared.push(*index),
                 Err(error) => {
-                    self.unavailable.insert(*index, error.to_string());
+                    self.unavailable.insert(*index, error.to_report());
                     failure = Some(error);
                 }
             }
@@ -262,9 +263,9 @@ impl Source {
         }
         if !self.unavailable.contains_key(&partition) {
             let cause = match self.fetch(partition, offset).await {
-                Err(Error::Client(error)) if error.is_retriable() => error.to_string(),
+                Err(Error::Client(error)) if error.is_retriable() => error.to_report(),
                 Err(Error::Found(timeout)) if timeout.kind == ProblemKind::NotFound => {
-                    timeout.to_string()
+                    timeout.to_report()
                 }
                 result => {
                     return Ok(result?.filter(is_original));
@@ -274,7 +275,7 @@ impl Source {
         }
         Err(Error::new(
             ProblemKind::Unreadable,
-            format!("cannot read its record: {}", self.unavailable[&partition]),
+            self.unavailable[&partition].clone().context("cannot read its record"),
         ))
     }
 

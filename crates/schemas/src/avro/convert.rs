@@ -4,6 +4,7 @@
 //! of its branch, and is printed with it only if it could belong to another branch. A decimal is
 //! written in decimal notation.
 
+use error_report::ToReport;
 use serde_json::Value;
 
 use super::validate::next_block;
@@ -34,7 +35,7 @@ impl Plan {
             let Type::Record(_, fields) = kind else { continue };
             for field in fields.iter().filter(|field| field.default.is_some()) {
                 encoder.default(field, 0).map_err(|error| {
-                    Error::new(format_args!("invalid default: {error}")).at(&field.name)
+                    Error::from(error.to_report().context("invalid default")).at(&field.name)
                 })?;
             }
         }

@@ -3,8 +3,8 @@
 use num_bigint::BigInt;
 use serde_json::{Map, Value};
 
-use crate::Result;
 use crate::error::{bail, ensure};
+use crate::{Error, Result};
 
 /// The maximum number of digits, because conversion takes quadratic time. It equals PostgreSQL's
 /// largest declared precision.
@@ -53,24 +53,23 @@ impl Decimal {
         };
         let (sign, unsigned) = text.split_at(usize::from(text.starts_with('-')));
         let (integer, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        ensure!(
-            !integer.is_empty()
-                && integer.bytes().chain(fraction.bytes()).all(|it| it.is_ascii_digit()),
-            "expected a decimal such as \"12.34\"; hint: {BYTES_HINT}"
-        );
-        ensure!(
-            integer.len() == 1 || !integer.starts_with('0'),
-            "a decimal has no leading zero; hint: {BYTES_HINT}"
-        );
+        if integer.is_empty()
+            || !integer.bytes().chain(fraction.bytes()).all(|it| it.is_ascii_digit())
+        {
+            return Err(Error::new("expected a decimal such as \"12.34\"").hint(BYTES_HINT));
+        }
+        if integer.len() > 1 && integer.starts_with('0') {
+            return Err(Error::new("a decimal has no leading zero").hint(BYTES_HINT));
+        }
         let (fraction, scale) = (fraction.trim_end_matches('0'), self.scale);
         ensure!(fraction.len() <= scale, "more than {scale} digits follow the decimal point");
         let digits = format!("{integer}{fraction:0<scale$}");
         let (digits, precision) = (digits.trim_start_matches('0'), self.precision.min(DIGITS_MAX));
         ensure!(digits.len() <= precision, "the decimal has more than {precision} digits");
-        ensure!(
-            !value.is_f64() || digits.len() <= NUMBER_DIGITS_MAX,
-            "a JSON number cannot hold this decimal exactly; hint: put it in quotes"
-        );
+        if value.is_f64() && digits.len() > NUMBER_DIGITS_MAX {
+            let error = Error::new("a JSON number cannot hold this decimal exactly");
+            return Err(error.hint("put it in quotes"));
+        }
         let unscaled: BigInt = format!("{sign}0{digits}").parse().expect("it has only digits");
         let bytes = unscaled.to_signed_bytes_be();
         let size = size.unwrap_or(bytes.len());

@@ -1,12 +1,13 @@
 //! Compiles the patterns of a JSON Schema with Java's semantics, because Java serializers validate
 //! with them. A pattern that is invalid in Java is read as ECMA-262, the specification's dialect.
 
+use error_report::ToReport;
 use jsonschema::{PatternOptions, PatternSyntax, Validator};
 use patterns::{Java, Matcher};
 use serde_json::{Value, json};
 
 use super::pattern_size::size;
-use crate::error::bail;
+
 use crate::limits::RECORD_STEPS_MAX;
 use crate::{Budget, Result};
 
@@ -38,7 +39,10 @@ impl Pattern {
         let java = match Java::parse(text) {
             Ok(java) => java,
             Err(error) => match compile(&escape_hyphens(text), PatternSyntax::Ecma262) {
-                None => bail!("invalid pattern \"{text:.200}\": {error}"),
+                None => {
+                    let context = format!("invalid pattern \"{text:.200}\"");
+                    return Err(error.to_report().context(context).into());
+                }
                 linear => return Ok(Self { linear, matcher: None, steps_per_byte }),
             },
         };

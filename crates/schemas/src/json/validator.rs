@@ -16,7 +16,7 @@ use super::dialect::Renames;
 use super::graph::{Graph, compiled_pattern_bytes_max};
 use super::pattern::{CACHE_BYTES_MAX, Pattern, escape_hyphens};
 use super::{BASE, Resolved, locate};
-use crate::error::bail;
+
 use crate::{Dependency, Error, Result};
 
 /// The maximum length of a translated pattern, which becomes part of the path of each subschema
@@ -42,10 +42,12 @@ pub(super) fn build(
     let escaped = graph.name_patterns().map(|(text, _)| (text.to_owned(), escape_hyphens(text)));
     let result = compile_with(escaped.filter(|it| it.0 != it.1).collect(), PatternSyntax::Ecma262);
     match (result, graph.name_patterns().find(|(_, it)| !it.is_linear())) {
-        (Err(error), Some((text, _))) if error.to_string().ends_with("\"regex\"") => bail!(
-            "the pattern \"{text:.200}\" is too complex for patternProperties; hint: remove its \
-             lookaround, Unicode properties or large repetitions"
-        ),
+        (Err(error), Some((text, _))) if error.to_string().ends_with("\"regex\"") => {
+            let reason =
+                format!("the pattern \"{text:.200}\" is too complex for patternProperties");
+            Err(Error::new(reason)
+                .hint("remove its lookaround, Unicode properties or large repetitions"))
+        }
         (result, _) => result,
     }
 }

@@ -9,7 +9,7 @@ use prost_reflect::{
 use serde_json::{Value, json};
 
 use super::{Compiled, Plan};
-use crate::error::{bail, ensure};
+use crate::error::bail;
 use crate::framing::Payload;
 use crate::input::write_zigzag;
 use crate::limits::{DECODED_BYTES_MAX, increment_depth};
@@ -104,11 +104,10 @@ pub(crate) fn decode(
     if let Some(other) = plan.name_by_descriptor_numbering(payload, budget).filter(|it| *it != name)
         && let Some(alternative) = read(other).ok().filter(has_no_unknown_fields)
     {
-        ensure!(
-            !has_no_unknown_fields(&decoded),
-            "it is {name} if a Java producer wrote it, and {other} otherwise; hint: declare nested \
-             messages before map fields"
-        );
+        if has_no_unknown_fields(&decoded) {
+            let reason = format!("it is {name} if a Java producer wrote it, and {other} otherwise");
+            return Err(Error::new(reason).hint("declare nested messages before map fields"));
+        }
         decoded = alternative;
     }
     let mut serializer = serde_json::Serializer::new(Output::default());

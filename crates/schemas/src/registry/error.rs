@@ -15,7 +15,7 @@ pub struct ApiError(ErrorReport<Kind>);
 impl ApiError {
     /// Creates an error without a hint.
     pub fn new(kind: Kind, message: impl Display) -> Self {
-        Self(ErrorReport::new(kind, message))
+        Self(ErrorReport::new(kind, message.to_string()))
     }
 
     /// Says what to do about it.
@@ -45,7 +45,7 @@ impl ApiError {
 
 impl From<crate::Error> for ApiError {
     fn from(error: crate::Error) -> Self {
-        Self::new(Kind::InvalidSchema, format!("Invalid schema: {error}"))
+        Self(ErrorReport::new(Kind::InvalidSchema, error).context("Invalid schema"))
     }
 }
 

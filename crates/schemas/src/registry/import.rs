@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use error_report::ErrorReport;
+use error_report::{ErrorReport, hinted};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
@@ -66,16 +66,18 @@ impl Contents {
     }
 }
 
+/// Why the source cannot be read. The kind is the HTTP status, if that was the cause.
+pub type ReadError = ErrorReport<Option<u16>>;
+
 /// Sends a GET request to the source, and returns `null` for status 404.
-/// An error's kind is the HTTP status, if that was the cause.
-pub trait Get: AsyncFn(&str) -> Result<Value, ErrorReport<Option<u16>>> {}
-impl<T: AsyncFn(&str) -> Result<Value, ErrorReport<Option<u16>>>> Get for T {}
+pub trait Get: AsyncFn(&str) -> Result<Value, ReadError> {}
+impl<T: AsyncFn(&str) -> Result<Value, ReadError>> Get for T {}
 
 /// Reads a whole registry.
 ///
 /// # Errors
 /// If a request fails, or the server is not a registry.
-pub async fn read(get: &impl Get) -> Result<Contents, String> {
+pub async fn read(get: &impl Get) -> Result<Contents, ReadError> {
     let (subjects, mut contents) = list(get).await?;
     for subject in &subjects {
         let read = read_subject(get, subject, &Contents::default()).await?;
@@ -93,9 +95,11 @@ pub async fn read(get: &impl Get) -> Result<Contents, String> {
 ///
 /// # Errors
 /// As [`read`].
-pub async fn list(get: &impl Get) -> Result<(Vec<String>, Contents), String> {
+pub async fn list(get: &impl Get) -> Result<(Vec<String>, Contents), ReadError> {
     let subjects = get("/subjects?deleted=true").await?;
-    let subjects = subjects.as_array().ok_or("the URL is not that of a schema registry")?;
+    let subjects = subjects
+        .as_array()
+        .ok_or_else(|| ReadError::new(None, "the URL is not that of a schema registry"))?;
     let mut configs = vec![(None, get("/config").await?)];
     let mut contexts: BTreeSet<_> =
         subjects.iter().map(|it| split_subject(text(it)).0.to_owned()).collect();
@@ -123,7 +127,7 @@ pub async fn read_subject(
     get: &impl Get,
     subject: &str,
     earlier: &Contents,
-) -> Result<Contents, String> {
+) -> Result<Contents, ReadError> {
     let path = versions_path(subject);
     // In this order, a version that is registered between the two requests is not mistaken for a
     // deleted one.
@@ -164,7 +168,7 @@ pub fn end_of_import(mode: &Value, random_bits: u64) -> Value {
 
 /// Only Klamm has this route, and a gateway before another registry may refuse it. Any other failure
 /// is an error, because a mirror would withdraw the declaration.
-async fn declared_version(get: &impl Get, subject: &str) -> Result<Option<i64>, String> {
+async fn declared_version(get: &impl Get, subject: &str) -> Result<Option<i64>, ReadError> {
     const REFUSALS: [u16; 5] = [400, 401, 403, 405, 501];
     match get(&declared_path(subject)).await {
         Err(error) if error.kind.is_some_and(|status| REFUSALS.contains(&status)) => Ok(None),
@@ -247,14 +251,14 @@ pub fn remove_unsupported(contents: &mut Contents) -> Vec<String> {
 #[derive(Debug, Default)]
 pub struct Written {
     /// What the registry refused. Everything else was written.
-    pub errors: Vec<String>,
+    pub errors: Vec<ErrorReport>,
     /// The settings that this registry does not have.
     pub warnings: Vec<String>,
 }
 
 /// Writes to a registry that is in import mode. `send` takes a method, a target and a body.
 pub async fn write(
-    send: &impl AsyncFn(&str, &str, &Value) -> Result<Value, String>,
+    send: &impl AsyncFn(&str, &str, &Value) -> Result<Value, ErrorReport>,
     contents: &Contents,
 ) -> Written {
     let Written { mut errors, mut warnings } = Written::default();
@@ -269,11 +273,15 @@ pub async fn write(
         }
         match send("POST", &subject, version).await {
             Ok(_) => deletions.extend(is_deleted.then_some(path)),
-            Err(error) if stored.is_ok_and(|it| it["id"] != version["id"]) => errors.push(format!(
-                "cannot import {}: {error}; hint: register the schema that is here under another subject with its id, or its records become unreadable; then delete it here permanently under this one",
-                name(version)
-            )),
-            Err(error) => errors.push(format!("cannot import {}: {error}", name(version))),
+            Err(mut error) => {
+                if stored.is_ok_and(|it| it["id"] != version["id"]) {
+                    error = error.and_hint(
+                        "register the schema that is here under another subject with its id, or its records \
+                         become unreadable; then delete it here permanently under this one",
+                    );
+                }
+                errors.push(error.context(format_args!("cannot import {}", name(version))));
+            }
         }
     }
     for path in deletions.iter().rev() {
@@ -311,11 +319,11 @@ pub async fn write(
 /// After a [`write`], deletes the versions of a subject that were `copied` and that the `source` has deleted
 /// permanently. Their ids stay readable. Returns the remaining differences in the live versions.
 pub async fn follow_deletions(
-    send: &impl AsyncFn(&str, &str, &Value) -> Result<Value, String>,
+    send: &impl AsyncFn(&str, &str, &Value) -> Result<Value, ErrorReport>,
     subject: &str,
     source: &Contents,
     copied: &Contents,
-) -> Vec<String> {
+) -> Vec<ErrorReport> {
     let live = |contents: &Contents| -> Vec<Value> {
         contents.versions.iter().filter(|it| !it.1).map(|it| it.0["version"].clone()).collect()
     };
@@ -326,13 +334,19 @@ pub async fn follow_deletions(
     let here = response.as_ref().map_or(&[][..], items);
     let mut errors = Vec::new();
     for number in wanted.iter().filter(|number| !here.contains(number)) {
-        errors.push(format!("version {number} of {subject:?} is deleted only here; hint: delete it here permanently, and it is copied again"));
+        errors.push(hinted(
+            format!("version {number} of {subject:?} is deleted only here"),
+            "delete it here permanently, and it is copied again",
+        ));
     }
     for number in here.iter().filter(|number| !wanted.contains(number)) {
         if live(copied).contains(number) {
             errors.extend(send("DELETE", &format!("{path}/{number}"), &Value::Null).await.err());
         } else {
-            errors.push(format!("version {number} of {subject:?} is only here; hint: delete it here, which leaves its id readable"));
+            errors.push(hinted(
+                format!("version {number} of {subject:?} is only here"),
+                "delete it here, which leaves its id readable",
+            ));
         }
     }
     errors

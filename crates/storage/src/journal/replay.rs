@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use error_report::hinted;
 use world::{Disk, File, OpenMode};
 
 use super::Journal;
@@ -136,9 +137,9 @@ impl Journal {
             None => Ok(Need::Unknown),
             Some("1") => Ok(Need::No),
             Some("2") => Ok(Need::Yes),
-            Some(format) => Err(io::Error::other(format!(
-                "{} has format {format:?}; hint: run a newer version of klamm",
-                self.root.display()
+            Some(format) => Err(io::Error::other(hinted(
+                format!("{} has format {format:?}", self.root.display()),
+                "run a newer version of klamm",
             ))),
         }
     }

@@ -242,7 +242,7 @@ impl SimulatedBucket {
                 tokio::time::sleep_until(core.instant(core.elapsed() + time))
             };
             wait(&process.core, request_delay).await;
-            let unavailable = |reason: &str| Err(BucketError::Unavailable(reason.to_owned()));
+            let unavailable = |reason: &str| Err(BucketError::Unavailable(reason.into()));
             let result = {
                 let state = &mut *lock(&store.state);
                 let now = process.core.elapsed();

@@ -21,7 +21,9 @@ impl Kubernetes {
         cluster: &Cluster,
     ) -> Result<(), PlatformError> {
         self.cache.borrow().check_readable(&cluster_key(cluster))?;
-        let (cluster, _) = &self.feasible_cluster(cluster).map_err(PlatformError::Invalid)?;
+        let (cluster, _) = &self
+            .feasible_cluster(cluster)
+            .map_err(|error| PlatformError::Invalid(error.into()))?;
         let (rendered, out_of_sync) = self.desired_objects(cluster);
         let outdated_sets = volumes::classes::outdated_sets(cluster, &self.cache.borrow());
         let now = self.world.clock.tick();

@@ -237,7 +237,7 @@ impl Cache {
         let mut owned = self.by_cluster.get(owner).into_iter().flat_map(BTreeMap::values);
         owned
             .find_map(|it| it.parse_error())
-            .map_or(Ok(()), |error| Err(PlatformError::Failed(error.to_owned())))
+            .map_or(Ok(()), |error| Err(PlatformError::Failed(error.into())))
     }
 
     pub(super) fn stateful_sets(&self, cluster: &Cluster) -> Vec<Rc<StatefulSet>> {

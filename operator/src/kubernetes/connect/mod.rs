@@ -77,10 +77,10 @@ impl Kubernetes {
         if let Some(plugin) =
             connect.spec.plugins.iter().find(|it| it.image.is_none() && it.volume.is_none())
         {
-            return Err(PlatformError::Invalid(format!(
-                "spec.plugins: {} needs an image or a volume on Kubernetes",
-                plugin.name
-            )));
+            return Err(PlatformError::Invalid(
+                format!("spec.plugins: {} needs an image or a volume on Kubernetes", plugin.name)
+                    .into(),
+            ));
         }
         self.cache.borrow().check_readable(&key(connect))?;
         for object in self.render_workers(connect, revision) {

@@ -46,7 +46,7 @@ impl Kubernetes {
             Err(kube::Error::Api(status)) => {
                 Ok((fits_quota(&status.message, &running) != Some(true)).then_some(status.message))
             }
-            Err(error) => Err(PlatformError::Failed(format!("Pod {}: {error}", node.pod))),
+            Err(error) => Err(PlatformError::Failed(format!("Pod {}: {error}", node.pod).into())),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use error_report::{ErrorReport, hinted};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition};
 
 use crate::kubernetes::objects::{ContainerExt as _, Object as _, PodExt as _, epoch_ms};
@@ -26,20 +27,20 @@ pub(in crate::kubernetes) fn failure(pod: &Pod) -> Option<(u8, BrokerFailure)> {
         && let Some(node) = pod.node_name()
     {
         let hint = "see docs/operations/node-failure.md";
-        let message = format!("{name}: its node {node} is not ready; hint: {hint}");
+        let message = hinted(format!("{name}: its node {node} is not ready"), hint);
         return Some((2, BrokerFailure::Down(message)));
     }
     if let Some(broker) = pod.broker_status() {
         let (reason, message) = waiting_reason(broker);
         if FATAL_WAITING_REASONS.contains(&reason) {
-            return Some((3, BrokerFailure::Down(format!("{name}: {reason}: {message}"))));
+            return Some((3, BrokerFailure::Down(format!("{name}: {reason}: {message}").into())));
         }
         // This does not wait for a crash loop, and lasts through the attempts to start.
         let log = broker.latest_exit().and_then(|it| it.message.as_deref());
         if !pod.is_ready()
             && let Some(error) = log.and_then(super::exit::copied_disk)
         {
-            return Some((5, BrokerFailure::Down(format!("{name}: {error}"))));
+            return Some((5, BrokerFailure::Down(error.context(name))));
         }
         if reason == CRASH_LOOP {
             if oom_kill(pod).is_some() {
@@ -53,7 +54,7 @@ pub(in crate::kubernetes) fn failure(pod: &Pod) -> Option<(u8, BrokerFailure)> {
         let (reason, message) = waiting_reason(container);
         if FATAL_WAITING_REASONS.contains(&reason) || reason == CRASH_LOOP {
             let message = format!("{name}, container \"{}\": {reason}: {message}", container.name);
-            return Some((2, BrokerFailure::Down(message)));
+            return Some((2, BrokerFailure::Down(message.into())));
         }
     }
     let detail = unscheduled_condition(pod)?.message.as_deref().unwrap_or_default();
@@ -72,11 +73,10 @@ pub(in crate::kubernetes) fn oom_kill(pod: &Pod) -> Option<&ContainerStateTermin
 }
 
 /// Explains an out-of-memory kill of the broker in `pod`.
-pub(in crate::kubernetes) fn oom_message(pod: &Pod) -> String {
-    format!(
-        "the broker in pod {} ran out of memory and was killed (OOMKilled); hint: raise \
-         template.resources.limits.memory, or lower klamm.memory.bytes",
-        pod.name()
+pub(in crate::kubernetes) fn oom_message(pod: &Pod) -> ErrorReport {
+    hinted(
+        format!("the broker in pod {} ran out of memory and was killed (OOMKilled)", pod.name()),
+        "raise template.resources.limits.memory, or lower klamm.memory.bytes",
     )
 }
 
@@ -125,7 +125,8 @@ mod tests {
         let Some(BrokerFailure::Down(message)) = failure_of("True", "False", None) else {
             panic!("the broker is not reported as down");
         };
-        assert!(message.starts_with("demo-1: its node n2 is not ready; hint: "), "{message}");
+        assert_eq!(message.message, "demo-1: its node n2 is not ready");
+        assert!(message.hint.is_some());
         assert_eq!(failure_of("True", "True", None), None);
         assert_eq!(failure_of("False", "False", Some("ContainersNotReady")), None);
         assert_eq!(failure_of("True", "False", Some("ReadinessGatesNotReady")), None);

@@ -1,6 +1,6 @@
 //! The cause of a broker's crash loop, from the last lines of its log. Performs no I/O.
 
-use error_report::ErrorReport;
+use error_report::{ErrorReport, hinted};
 
 use crate::cluster::copied_volumes;
 use crate::platform::{BrokerExit, BrokerFailure};
@@ -12,41 +12,41 @@ const DATA_DIR: &str = "/data/klamm";
 
 /// The failure, and its priority among those of other pods.
 pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailure) {
-    // A hint may follow the error.
+    // The hint is on a line of its own.
     let Some(error) = log.lines().rev().find_map(|line| line.strip_prefix(ERROR_PREFIX)) else {
         let last = log.lines().last().unwrap_or_default();
-        return (3, BrokerFailure::Down(format!("{pod} is crash-looping: {last}")));
+        return (3, BrokerFailure::Down(format!("{pod} is crash-looping: {last}").into()));
     };
-    let cause = ErrorReport::parse(error).message;
+
     // These are the C library's texts for error numbers.
-    let hint = if cause.contains("Permission denied") {
+    let hint = if error.contains("Permission denied") {
         Some(
             "brokers do not run as root, so use a StorageClass that applies fsGroup or makes \
              volumes writable on every node",
         )
-    } else if cause.contains("Read-only file system") {
+    } else if error.contains("Read-only file system") {
         Some("check the volume and its node's disk")
-    } else if cause.contains("No space left") {
+    } else if error.contains("No space left") {
         Some("raise spec.storage.size")
     } else {
         None
     };
     match hint {
-        Some(hint) if cause.contains(DATA_DIR) => {
-            (4, BrokerFailure::VolumeUnavailable(format!("{pod}: {cause}; hint: {hint}")))
+        Some(hint) if error.contains(DATA_DIR) => {
+            (4, BrokerFailure::VolumeUnavailable(format!("{pod}: {error}; hint: {hint}")))
         }
         _ if log.lines().any(|line| line == BrokerExit::Failed.log_line()) => {
-            (3, BrokerFailure::Down(format!("{pod} is crash-looping: {error}")))
+            (3, BrokerFailure::Down(format!("{pod} is crash-looping: {error}").into()))
         }
         _ => (4, BrokerFailure::InvalidConfig(format!("{pod}: {error}"))),
     }
 }
 
 /// Returns the error with its hint, if the broker has stopped because its disk is a copy.
-pub(in crate::kubernetes) fn copied_disk(log: &str) -> Option<String> {
+pub(in crate::kubernetes) fn copied_disk(log: &str) -> Option<ErrorReport> {
     let last = |prefix| log.lines().rev().find_map(|line| line.strip_prefix(prefix));
     let hint = last("hint: ").filter(|hint| copied_volumes::is_about_a_copy(hint))?;
-    Some(format!("{}; hint: {hint}", last(ERROR_PREFIX)?))
+    Some(hinted(last(ERROR_PREFIX)?, hint))
 }
 
 #[cfg(test)]
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn a_copied_disk_keeps_its_hint() {
         let log = "exit reason: Failed\nerror: older\nhint: run `a --from-snapshot`\n";
-        assert_eq!(copied_disk(log).unwrap(), "older; hint: run `a --from-snapshot`");
+        assert_eq!(copied_disk(log).unwrap(), hinted("older", "run `a --from-snapshot`"));
         assert_eq!(copied_disk("error: corrupt\nhint: repair it\n"), None);
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::{Kind, User};
+use error_report::hinted;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams};
 use serde_json::Value;
@@ -37,7 +38,7 @@ impl IssuerCache {
         let list = keys.get_mut("keys").and_then(Value::as_array_mut).filter(|it| !it.is_empty());
         let (Some(name), Some(list)) = (discovery["issuer"].as_str(), list) else {
             let message = "the API server names no issuer or no keys for ServiceAccount tokens";
-            return Err(PlatformError::Failed(message.to_owned()));
+            return Err(PlatformError::Failed(message.into()));
         };
         // Several API servers may list them in different orders.
         list.sort_by_key(|key| key["kid"].to_string());
@@ -73,9 +74,9 @@ pub(super) async fn write_client_settings(
     let _permit = writer.write_permit().await?;
     if let Some(ConfigMap { metadata, data, .. }) = api.get_opt(name).await.map_err(to_error)? {
         if metadata.annotations.unwrap_or_default().get(OWNER_ANNOTATION) != Some(&owner) {
-            return Err(PlatformError::Invalid(format!(
-                "ConfigMap {name} exists and does not belong to {key}; hint: give the User another name, \
-                 and set authentication.serviceAccountName"
+            return Err(PlatformError::Invalid(hinted(
+                format!("ConfigMap {name} exists and does not belong to {key}"),
+                "give the User another name, and set authentication.serviceAccountName",
             )));
         }
         if data == desired.data && metadata.owner_references == desired.metadata.owner_references {

@@ -107,7 +107,9 @@ impl Kubernetes {
             }
             Ok(Some(_)) => Ok(ClassLookup::Other),
             Err(kube::Error::Api(status)) if status.code == 403 => Ok(ClassLookup::Forbidden),
-            Err(error) => Err(PlatformError::Failed(format!("StorageClass {name}: {error}"))),
+            Err(error) => {
+                Err(PlatformError::Failed(format!("StorageClass {name}: {error}").into()))
+            }
         }
     }
 }

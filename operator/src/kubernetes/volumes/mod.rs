@@ -57,13 +57,12 @@ impl Kubernetes {
                 Err(PlatformError::Forbidden(error) | PlatformError::Invalid(error)) => {
                     tracing::warn!(
                         resource = %claim.log_name(),
-                        error = error,
+                        error = error.to_string(),
                         "cannot expand a volume"
                     );
                     let uid = claim.uid().unwrap_or_default();
                     let retry_at = self.world.clock.tick() + EXPANSION_BACKOFF;
-                    let error = error_report::ErrorReport::parse(&error).message;
-                    let rejected = RejectedExpansion { size, error, retry_at };
+                    let rejected = RejectedExpansion { size, error: error.message, retry_at };
                     self.rejected_expansions.borrow_mut().insert(uid.to_owned(), rejected);
                 }
                 Err(error) => return Err(error),

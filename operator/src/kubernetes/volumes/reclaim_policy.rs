@@ -94,9 +94,9 @@ impl Kubernetes {
         // Whoever creates a claim can name any volume in it.
         let bound_uid = volume.spec.as_ref().and_then(|it| it.claim_ref.as_ref()?.uid.as_deref());
         if bound_uid.is_none() || bound_uid != claim.uid() {
-            return Err(PlatformError::Failed(format!(
-                "PersistentVolume {name} is bound to another claim"
-            )));
+            return Err(PlatformError::Failed(
+                format!("PersistentVolume {name} is bound to another claim").into(),
+            ));
         }
         let policy =
             volume.spec.as_ref().and_then(|it| it.persistent_volume_reclaim_policy.as_deref());

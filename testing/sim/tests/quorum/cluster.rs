@@ -182,7 +182,7 @@ impl Cluster {
                     () = process.stop.notified() => {}
                     reason = failed => {
                         process.running.borrow_mut().take();
-                        *process.failure.borrow_mut() = Some(reason);
+                        *process.failure.borrow_mut() = Some(reason.to_string());
                         return simulation.kill(host);
                     }
                 }

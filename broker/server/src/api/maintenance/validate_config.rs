@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use config::Properties;
 use engine::metadata::{Controller, Resource};
-use error_report::ErrorReport;
+use error_report::{ErrorReport, ToReport};
 use wire::ownership::Actor;
 use wire::validate_config::response::ConfigProblem;
 use wire::{ErrorCode, Str, ValidateConfigRequest, ValidateConfigResponse};
@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     let configs = request.configs.iter();
     let configs: Properties =
         configs.map(|it| (it.name.to_string(), it.value.to_string())).collect();
-    let problems: BTreeMap<String, String> = match request.resource_type {
+    let problems: BTreeMap<String, ErrorReport> = match request.resource_type {
         Resource::TOPIC => ctx.state().settings.topic_config_errors(&configs),
         Resource::BROKER => broker_problems(&ctx, &configs),
         other => {
@@ -31,8 +31,7 @@ pub(crate) async fn handle(
             };
         }
     };
-    let errors = problems.into_iter().map(|(name, problem)| {
-        let report = ErrorReport::parse(problem);
+    let errors = problems.into_iter().map(|(name, report)| {
         let message = Str::from(report.message);
         let hint = report.hint.map(Str::from);
         ConfigProblem { name: Str::from(name), message, hint, ..Default::default() }
@@ -41,7 +40,7 @@ pub(crate) async fn handle(
     ValidateConfigResponse { error_message: None, errors, ..Default::default() }
 }
 
-fn broker_problems(ctx: &RequestContext, configs: &Properties) -> BTreeMap<String, String> {
+fn broker_problems(ctx: &RequestContext, configs: &Properties) -> BTreeMap<String, ErrorReport> {
     let mut problems = config::broker_config_errors(configs);
     let actor = ctx.actor();
     let state = ctx.state();
@@ -50,7 +49,7 @@ fn broker_problems(ctx: &RequestContext, configs: &Properties) -> BTreeMap<Strin
         let controller =
             Controller { image: &state.image, settings: &state.settings, actor: &actor };
         if let Err(refusal) = controller.settings_guard().check_declared_defaults(configs) {
-            problems.entry("log.retention.ms".to_owned()).or_insert_with(|| refusal.to_string());
+            problems.entry("log.retention.ms".to_owned()).or_insert_with(|| refusal.to_report());
         }
     }
     problems

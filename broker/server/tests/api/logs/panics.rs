@@ -112,7 +112,7 @@ fn assert_broker_fails(place: PanicIn, request: impl AsyncFnOnce(&mut TestClient
         // The request may fail, or never be answered.
         spawn_local(async move { request(&mut peer).await });
         let reason = clock.timeout(TIMEOUT, running.failed()).await.expect("the broker fails");
-        assert!(reason.contains("panicked"), "{reason}");
+        assert!(reason.message.contains("panicked"), "{reason}");
         is_on.store(false, Ordering::SeqCst);
         let marker = running.data_dir().join(".kafka_cleanshutdown");
         let stopped = clock.timeout(TIMEOUT, running.stop()).await.expect("the stop ends");

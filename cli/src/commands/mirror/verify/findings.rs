@@ -71,7 +71,7 @@ impl Verification<'_> {
         compare_topics(&mirror, &topics.listing, &mut findings);
         self.add_problems(&mirror, &mut findings);
         if self.args.topic.is_empty() {
-            findings.warnings.extend(topics.notices.into_iter().map(|it| it.message));
+            findings.warnings.extend(topics.notices.into_iter().map(|it| it.message.to_string()));
         }
         let compared = self.compared_by_brokers();
         if compared.is_empty() {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use error_report::hinted;
 use wire::alter_deleted_topic::request::UndeleteSetting;
 use wire::describe_log_dirs::request::DescribableLogDirTopic;
 pub use wire::list_deleted_topics::response::ListedDeletedTopic as DeletedTopic;
@@ -158,9 +159,13 @@ impl Admin {
         Err(Error::Refused {
             context: format!("cannot swap {name}"),
             code: ErrorCode::NonEmptyGroup,
-            message: Some(format!(
-                "groups read the newer topic, and would lose their place in the deleted one: {}; hint: stop their consumers first",
-                readers.join(", ")
+            message: Some(hinted(
+                format!(
+                    "groups read the newer topic, and would lose their place in the deleted \
+                     one: {}",
+                    readers.join(", ")
+                ),
+                "stop their consumers first",
             )),
         })
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use error_report::ErrorReport;
 use wire::alter_owners::request::OwnerChange;
 use wire::{
     AlterOwnersRequest, AlterOwnersResponse, DescribeOwnersRequest, DescribeOwnersResponse,
@@ -30,7 +31,11 @@ impl Admin {
     }
 
     /// Returns why the brokers would refuse a change by the [current actor](crate::actor), if they would.
-    pub async fn refusal(&self, object: &Object, change: Change) -> Result<Option<String>, Error> {
+    pub async fn refusal(
+        &self,
+        object: &Object,
+        change: Change,
+    ) -> Result<Option<ErrorReport>, Error> {
         if !self.is_klamm().await? {
             return Ok(None);
         }
@@ -38,7 +43,8 @@ impl Admin {
             .describe_owners(&request_for(object, Some(change)), 0)
             .await?
             .refusal
-            .map(|it| it.to_string()))
+            .as_deref()
+            .map(ErrorReport::from_wire))
     }
 
     /// Like [`Self::refusal`], but never from a broker whose metadata lags. Needs Alter on the cluster.
@@ -46,9 +52,9 @@ impl Admin {
         &self,
         object: &Object,
         change: Change,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<ErrorReport>, Error> {
         let response = self.describe_latest(&request_for(object, Some(change))).await?;
-        Ok(response.and_then(|it| it.refusal).map(|it| it.to_string()))
+        Ok(response.and_then(|it| it.refusal).as_deref().map(ErrorReport::from_wire))
     }
 
     /// Returns all owners as the controller knows them, or `None` if the cluster records none. Needs Alter on the cluster.
@@ -57,11 +63,13 @@ impl Admin {
     }
 
     /// Records and releases owners. Returns the refusal of each claim, if it has one.
-    pub async fn alter_owners(&self, claims: &[Claim]) -> Result<Vec<Option<String>>, Error> {
+    pub async fn alter_owners(&self, claims: &[Claim]) -> Result<Vec<Option<ErrorReport>>, Error> {
         let mut refusals = Vec::new();
         for claims in claims.chunks(CLAIMS_PER_REQUEST) {
             let results = self.send_claims(claims).await?.results;
-            refusals.extend(results.into_iter().map(|it| it.refusal.map(|it| it.to_string())));
+            refusals.extend(
+                results.into_iter().map(|it| it.refusal.as_deref().map(ErrorReport::from_wire)),
+            );
         }
         Ok(refusals)
     }

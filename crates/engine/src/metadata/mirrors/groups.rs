@@ -102,7 +102,7 @@ impl<'a> MirrorGroups<'a> {
                 }
             };
             let named = problem
-                .map(|it| Problem::new(it.reason, format_args!("group {id}: {}", it.message)));
+                .map(|it| Problem::new(it.reason, it.message.context(format_args!("group {id}"))));
             decision.reply.insert(id.clone(), Vec::from_iter(named));
         }
         decision.records.extend(mirror_record(self.image, &sync.name, next));

@@ -221,7 +221,8 @@ impl<'a> MirrorControl<'a> {
                 groups: groups.clone(),
                 ..mirror.spec.clone()
             };
-            check_spec(&request.name, &limited).map_err(MirrorError::Invalid)?;
+            check_spec(&request.name, &limited)
+                .map_err(|error| MirrorError::Invalid(error.to_string()))?;
             if mirror.state != MirrorState::Mirroring {
                 return Err(MirrorError::Refused(format!(
                     "chosen topics are cut over in the state Mirroring, not {}",
@@ -261,7 +262,7 @@ impl<'a> MirrorControl<'a> {
 
     fn define_mirror(&self, request: &AlterMirror) -> Result<Vec<Record>, MirrorError> {
         let AlterMirror { name, spec, .. } = request;
-        check_spec(name, spec).map_err(MirrorError::Invalid)?;
+        check_spec(name, spec).map_err(|error| MirrorError::Invalid(error.to_string()))?;
         let existing = self.image.mirror(name);
         let others = || self.image.mirrors().filter(|(other, _)| *other != name);
         let copies_schemas = |it: &Mirror| {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::rows::topic as topic_rows;
 use config::{Properties, Settings};
+use error_report::ToReport;
 use wire::mirror::{Problem, ProblemReason, SourceSettings, StopReason};
 use wire::ownership::Actor;
 
@@ -17,8 +18,8 @@ use crate::mirror::{
     COPIED_SETTINGS, SourceCompaction, is_same_value, unread_settings, weaker_settings,
 };
 
-fn problem(reason: ProblemReason, topic: &str, cause: impl std::fmt::Display) -> Problem {
-    Problem::new(reason, format_args!("topic {topic}: {cause}"))
+fn problem(reason: ProblemReason, topic: &str, cause: impl ToReport) -> Problem {
+    Problem::new(reason, cause.to_report().context(format_args!("topic {topic}")))
 }
 
 /// Returns `base` with the values that `keys` have in `changed`.

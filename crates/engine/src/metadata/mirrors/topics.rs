@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{Properties, SecurityConfig};
+use error_report::ToReport;
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::mirror::{Problem, ProblemReason, SourceSettings, StopReason};
 use wire::ownership::{Change, ObjectKind};
@@ -64,8 +65,11 @@ pub struct TopicSync {
     pub now_ms: i64,
 }
 
-fn not_mirrored(topic: &str, cause: impl std::fmt::Display) -> Problem {
-    Problem::new(ProblemReason::TopicNotMirrored, format_args!("topic {topic}: {cause}"))
+fn not_mirrored(topic: &str, cause: impl ToReport) -> Problem {
+    Problem::new(
+        ProblemReason::TopicNotMirrored,
+        cause.to_report().context(format_args!("topic {topic}")),
+    )
 }
 
 impl MirrorTopics<'_> {
@@ -145,7 +149,10 @@ impl MirrorTopics<'_> {
                     records.extend(link_record(self.image, topic.id, new_links[&name].clone()));
                 }
                 Err(error) => {
-                    results.entry(name.clone()).or_default().push(not_mirrored(&name, error));
+                    results
+                        .entry(name.clone())
+                        .or_default()
+                        .push(not_mirrored(&name, error.to_string()));
                 }
             }
         }
@@ -153,7 +160,10 @@ impl MirrorTopics<'_> {
         records.extend(added.records);
         for (name, result) in added.reply {
             if let Err(error) = result {
-                results.entry(name.clone()).or_default().push(not_mirrored(&name, error));
+                results
+                    .entry(name.clone())
+                    .or_default()
+                    .push(not_mirrored(&name, error.to_string()));
             }
         }
         if !records.is_empty() {
@@ -209,7 +219,7 @@ impl MirrorTopics<'_> {
         }
         // The default retention could delete what the source keeps.
         match check_settings_read(self.image, source, &link) {
-            Some(problem) if !problem.reason.is_notice() => Err(problem.message),
+            Some(problem) if !problem.reason.is_notice() => Err(problem.message.to_string()),
             _ => Ok(link),
         }
     }

@@ -1,5 +1,6 @@
 //! Decides whether an actor may make a destructive change. ACLs are checked before, and apply as well.
 
+use error_report::{ErrorReport, ToReport, hinted};
 use wire::ownership::{Actor, Change, Object, ObjectKind, Owner, OwnerKind, Ownership, Protection};
 
 use super::DELETION_PROTECTION;
@@ -9,46 +10,69 @@ use crate::metadata::record::Resource;
 
 /// Why a change is refused. Maps to `POLICY_VIOLATION`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.to_report())]
 pub enum Refusal {
     /// The topic has the protecting setting, and no resource keeps it there.
-    #[error("{0} has {DELETION_PROTECTION}=true; hint: set that to false first")]
     ProtectedBySetting(Object),
     /// The owner protects the topic from everyone.
-    #[error("{0} is protected by {1}; hint: set protectFromClients: false in that resource first")]
     ProtectedFromClients(Object, Owner),
     /// The owner or its Cluster has `deletionProtection`.
-    #[error("{0} is protected by {1}; hint: set deletionProtection: false in that resource first")]
     Protected(Object, Owner),
     /// A change of the brokers' defaults would reach a protected topic.
-    #[error(
-        "{0} is protected, and would keep fewer records with these defaults; hint: give it its own retention first"
-    )]
     InheritsRetention(Object),
     /// The object has outlived a resource that protected it.
-    #[error(
-        "{0} is still protected by the deleted {1}; hint: apply that resource again, or use the command line"
-    )]
     Retained(Object, Owner),
     /// Another team's protection has outlived its resource.
-    #[error(
-        "{0} is still protected by the deleted {1}; hint: to hand it over, declare it with deletionProtection: false and deletionPolicy: Retain in that namespace or the Cluster's, and then delete that resource"
-    )]
     NotHandedOver(Object, Owner),
     /// The topic has the groups, transactions or schemas of all teams.
-    #[error("{0} is internal; hint: use the command line")]
     Internal(Object),
     /// A Connect or Connector keeps its state in the object.
-    #[error("{0} holds the state of {1}")]
     InUse(Object, Owner),
     /// Only the owner may make this change.
-    #[error("{0} belongs to {1}")]
     Foreign(Object, Owner),
     /// A user has a password or ACLs that no resource gave it.
-    #[error("{0} already has a password or ACLs")]
     Exists(Object),
     /// There are too many owners, or the name is too long.
-    #[error("the cluster cannot record an owner: {0}")]
     Limit(&'static str),
+}
+
+impl ToReport for Refusal {
+    fn to_report(&self) -> ErrorReport {
+        match self {
+            Self::ProtectedBySetting(object) => hinted(
+                format!("{object} has {DELETION_PROTECTION}=true"),
+                "set that to false first",
+            ),
+            Self::ProtectedFromClients(object, owner) => hinted(
+                format!("{object} is protected by {owner}"),
+                "set protectFromClients: false in that resource first",
+            ),
+            Self::Protected(object, owner) => hinted(
+                format!("{object} is protected by {owner}"),
+                "set deletionProtection: false in that resource first",
+            ),
+            Self::InheritsRetention(object) => hinted(
+                format!("{object} is protected, and would keep fewer records with these defaults"),
+                "give it its own retention first",
+            ),
+            Self::Retained(object, owner) => hinted(
+                format!("{object} is still protected by the deleted {owner}"),
+                "apply that resource again, or use the command line",
+            ),
+            Self::NotHandedOver(object, owner) => hinted(
+                format!("{object} is still protected by the deleted {owner}"),
+                "to hand it over, declare it with deletionProtection: false and deletionPolicy: \
+                 Retain in that namespace or the Cluster's, and then delete that resource",
+            ),
+            Self::Internal(object) => {
+                hinted(format!("{object} is internal"), "use the command line")
+            }
+            Self::InUse(object, owner) => format!("{object} holds the state of {owner}").into(),
+            Self::Foreign(object, owner) => format!("{object} belongs to {owner}").into(),
+            Self::Exists(object) => format!("{object} already has a password or ACLs").into(),
+            Self::Limit(limit) => format!("the cluster cannot record an owner: {limit}").into(),
+        }
+    }
 }
 
 /// What the metadata says about an object.

@@ -195,7 +195,7 @@ impl Table {
 impl Column {
     fn write(&self, cell: &str, out: &mut Vec<u8>) -> std::result::Result<(), Problem> {
         if !self.is_typed {
-            return serde_json::to_writer(out, cell).map_err(invalid);
+            return serde_json::to_writer(out, cell).map_err(|error| invalid(error.to_string()));
         }
         let value = match cell.trim() {
             "" => "null",

@@ -119,7 +119,7 @@ impl Site {
         self.states.borrow_mut().insert(id, NodeState::Serving);
         tokio::select! {
             biased;
-            reason = running.failed() => Some(reason),
+            reason = running.failed() => Some(reason.to_string()),
             () = stop.notified() => running.stop().await.err().map(|error| error.to_string()),
         }
     }

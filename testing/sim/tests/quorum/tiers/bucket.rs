@@ -302,9 +302,7 @@ impl Bucket for FaultyBucket {
 
     fn delete(&self, key: &str) -> LocalFuture<Result<(), BucketError>> {
         if self.faults.rejects_deletes.load(Ordering::Relaxed) {
-            return Box::pin(async {
-                Err(BucketError::Refused("nothing may be deleted".to_owned()))
-            });
+            return Box::pin(async { Err(BucketError::Refused("nothing may be deleted".into())) });
         }
         self.faults.fail(key).unwrap_or_else(|| self.inner.delete(key))
     }
@@ -340,7 +338,7 @@ impl Upload for FailingUpload {
     }
 
     fn finish(&self, _: Bytes) -> LocalFuture<Result<(), BucketError>> {
-        Box::pin(async { Err(BucketError::Refused("there is no room".to_owned())) })
+        Box::pin(async { Err(BucketError::Refused("there is no room".into())) })
     }
 
     fn abort(&self) -> LocalFuture<Result<(), BucketError>> {

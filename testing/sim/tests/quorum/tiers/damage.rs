@@ -19,12 +19,12 @@ const UPLOAD_TIME: Duration = Duration::from_secs(10);
 
 #[test]
 fn last_copy_is_uploaded_again_before_its_space_is_reclaimed() {
-    for error in [BucketError::NotFound, BucketError::Refused] {
+    for error in [BucketError::NotFound("gone".into()), BucketError::Refused("gone".into())] {
         run_with(8120, &[BUCKET, LIMIT], async |cluster| {
             create_tiered(cluster, &[1]).await;
             try_produce(cluster, 0..FULL / 2).await.unwrap();
             cluster.simulation.sleep(UPLOAD_TIME).await;
-            fail(cluster, &segments(cluster).await[1], error("gone".to_owned()));
+            fail(cluster, &segments(cluster).await[1], error.clone());
             produce(cluster, FULL / 2..FULL + FULL / 2).await;
             assert!(local_segments(cluster, 1)[0] > 0);
             assert_records(cluster, 0, FULL + FULL / 2).await;
@@ -39,7 +39,7 @@ fn copies_stay_while_the_store_refuses_the_whole_bucket() {
         produce(cluster, 0..FULL / 2).await;
         cluster.simulation.sleep(UPLOAD_TIME).await;
         for key in keys(cluster).await {
-            fail(cluster, &key, BucketError::Refused("no such bucket".to_owned()));
+            fail(cluster, &key, BucketError::Refused("no such bucket".into()));
         }
         try_produce(cluster, 0..FULL).await.expect_err("the disk fills");
         assert_eq!(local_segments(cluster, 1)[0], 0);
@@ -178,7 +178,7 @@ fn copy_stays_until_the_store_has_confirmed_its_object() {
         produce(cluster, 0..150).await;
         cluster.simulation.sleep(UPLOAD_TIME).await;
         let before = local_segments(cluster, 1);
-        fail(cluster, &segments(cluster).await[1], BucketError::Unavailable("slow".to_owned()));
+        fail(cluster, &segments(cluster).await[1], BucketError::Unavailable("slow".into()));
         alter(&admin, &super::bucket::MINIMAL_LOCAL_RETENTION).await;
         cluster.simulation.sleep(2 * UPLOAD_TIME).await;
         assert_eq!(local_segments(cluster, 1), before[1..]);
@@ -193,7 +193,7 @@ fn local_retention_waits_for_the_end_of_an_outage() {
         produce(cluster, 0..150).await;
         cluster.simulation.sleep(UPLOAD_TIME).await;
         for key in keys(cluster).await {
-            fail(cluster, &key, BucketError::Unavailable("slow down".to_owned()));
+            fail(cluster, &key, BucketError::Unavailable("slow down".into()));
         }
         alter(&admin, &super::bucket::MINIMAL_LOCAL_RETENTION).await;
         cluster.simulation.sleep(2 * UPLOAD_TIME).await;
@@ -222,10 +222,10 @@ async fn lose_cluster_with_three_segments(cluster: &Cluster, known_count: usize)
 
 #[test]
 fn restore_keeps_what_follows_an_unreadable_segment_that_is_newer_than_the_snapshot() {
-    for error in [BucketError::NotFound, BucketError::Refused] {
+    for error in [BucketError::NotFound("gone".into()), BucketError::Refused("gone".into())] {
         run_with(8129, &SETTINGS, async |cluster| {
             lose_cluster_with_three_segments(cluster, 1).await;
-            fail(cluster, &segments(cluster).await[1], error("gone".to_owned()));
+            fail(cluster, &segments(cluster).await[1], error.clone());
             NODES.into_iter().for_each(|id| cluster.start(id));
             cluster.simulation.sleep(RESTORE_TIME).await;
             assert_records(cluster, 2, 3).await;

@@ -39,7 +39,7 @@ fn consumer_of_an_unreadable_segment_delays_no_other() {
             cluster.keep_only_first();
             let admin = upload(cluster).await;
             let first = segments(cluster).await.remove(0);
-            fail(cluster, &first, error("archived".to_owned()));
+            fail(cluster, &first, error("archived".into()));
             let mut stuck = Consumer::new(cluster.clients(), ConsumerOptions::default());
             stuck.seek(partition(), 0);
             for _ in 0..40 {
@@ -69,7 +69,7 @@ fn verification_names_an_archived_segment_and_continues() {
     run_with(8112, &SETTINGS, async |cluster| {
         let admin = upload(cluster).await;
         let key = segments(cluster).await.remove(0);
-        fail(cluster, &key, BucketError::Refused("archived".to_owned()));
+        fail(cluster, &key, BucketError::Refused("archived".into()));
         let first = admin.verify_segment(&partition(), 0).await.unwrap().unwrap();
         assert_eq!(first.corruption, Some(format!("{key} of orders-0: archived")));
         let second = admin.verify_segment(&partition(), first.next_offset).await.unwrap().unwrap();
@@ -83,7 +83,7 @@ fn locked_object_keeps_no_other_from_being_deleted() {
         cluster.keep_only_first();
         let admin = upload(cluster).await;
         let locked = segments(cluster).await.remove(0);
-        fail(cluster, &locked, BucketError::Refused("legal hold".to_owned()));
+        fail(cluster, &locked, BucketError::Refused("legal hold".into()));
         admin.delete_records(&[(partition(), 200)].into()).await.unwrap();
         cluster.simulation.sleep(CLEANUP_TIME).await;
         assert_eq!(segments(cluster).await, [locked.as_str()]);

@@ -19,8 +19,8 @@ const UPLOAD_TIME: Duration = Duration::from_secs(10);
 #[test]
 fn refused_manifest_and_segment_with_a_lasting_internal_error_are_replaced() {
     for (suffix, error) in [
-        (".manifest", BucketError::Refused("archived".to_owned())),
-        (".segment", BucketError::Unavailable("500".to_owned())),
+        (".manifest", BucketError::Refused("archived".into())),
+        (".segment", BucketError::Unavailable("500".into())),
     ] {
         run_with(8140, &SETTINGS, async |cluster| {
             let admin = create_tiered(cluster, &[1]).await;

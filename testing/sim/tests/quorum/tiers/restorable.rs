@@ -48,7 +48,7 @@ fn restore_is_reported_up_to_the_first_local_record_unless_an_object_is_lost() {
         archived
             .lock()
             .unwrap()
-            .insert(segments[0].clone(), BucketError::Refused("archived".to_owned()));
+            .insert(segments[0].clone(), BucketError::Refused("archived".into()));
         assert_fails_on(&segments[0]).await;
         let errors = admin.bucket_report().await.unwrap().object_errors;
         assert_eq!(errors, [format!("broker {controller}: {} of orders-0: archived", segments[0])]);
