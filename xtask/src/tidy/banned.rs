@@ -1,17 +1,13 @@
 //! Checks for banned source patterns: markers of unfinished work without an issue, tests that nothing
-//! runs, parsing of hints, and unbiased `select` macros.
+//! runs, and unbiased `select` macros.
 
 use super::{Source, Violation};
-
-/// The code whose errors have a field for the hint.
-const HINT_FIELD_DIRS: [&str; 2] = ["console/src/", "crates/records/src/"];
 
 pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
     let mut violations = Vec::new();
     // Split up, so that this file does not match itself.
     let unfinished = ["TO", "DO"].concat();
     let markers = [["FIX", "ME"].concat(), ["XX", "X:"].concat(), ["#[ign", "ore"].concat()];
-    let hint_separator = format!("{:?}", ["; hint", " "].join(":"));
     for source in sources.iter().filter(|source| source.path.ends_with(".rs")) {
         for (number, line) in source.text.lines().enumerate() {
             let location = || format!("{}:{}", source.path, number + 1);
@@ -21,19 +17,6 @@ pub(super) fn check(sources: &[Source]) -> Vec<Violation> {
                     location(),
                     "add an issue number, such as (#12), or finish the work",
                 ));
-            }
-            if line.contains(&hint_separator)
-                && !source.path.contains("test")
-                && !source.path.starts_with("crates/error-report/")
-            {
-                violations
-                    .push(Violation::new(location(), "use ErrorReport to read or change a hint"));
-            }
-            if line.contains(hint_separator.trim_matches('"'))
-                && HINT_FIELD_DIRS.iter().any(|dir| source.path.starts_with(dir))
-                && !line.contains("assert")
-            {
-                violations.push(Violation::new(location(), "put the hint in the error's field"));
             }
             let has_runner = ["test", "timings"]
                 .iter()

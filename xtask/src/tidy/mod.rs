@@ -9,6 +9,7 @@ mod dependencies;
 mod features;
 mod files;
 mod handlers;
+mod hints;
 mod layers;
 mod links;
 mod modules;
@@ -41,7 +42,7 @@ struct Source {
 /// Runs all rules.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let sources = sources(root)?;
-    let rules: [(&str, Vec<Violation>); 10] = [
+    let rules: [(&str, Vec<Violation>); 11] = [
         ("features", features::check(root)?),
         ("profiles", profiles::check(&sources)),
         ("links", links::check(root, &sources)),
@@ -50,6 +51,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         ("files", files::check(&sources)),
         ("handlers", handlers::check(&sources)),
         ("banned", banned::check(&sources)),
+        ("hints", hints::check(&sources)),
         ("tasks", tasks::check(&sources)),
         ("dependencies", dependencies::check(&sources)?),
     ];
