@@ -9,6 +9,7 @@
     reason = "the load generator uses the terminal, real sockets and real time"
 )]
 
+mod acks;
 mod baseline;
 mod compaction;
 mod compare;
@@ -28,6 +29,7 @@ mod security;
 mod tiers;
 mod transactions;
 mod usage;
+mod volume;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -54,6 +56,13 @@ enum Command {
     Floor(baseline::Args),
     /// Compare Klamm with Apache Kafka, in one run.
     Compare(compare::Args),
+    /// Measure what a sync adds to the acknowledgements of three brokers, also while one disk stalls.
+    Acks(acks::Args),
+    /// Run a program on a cloud volume, and print the requests and bytes that the device has counted.
+    Volume(volume::Args),
+    #[cfg(target_os = "linux")]
+    #[command(name = volume::SERVE_COMMAND, hide = true)]
+    ServeVolume(volume::Spec),
     /// Compare remote reads from a bucket with local disk reads.
     Tiers(tiers::Args),
     /// Kill brokers while a compacted topic is updated, and check that each key keeps its latest
@@ -87,6 +96,10 @@ fn main() -> Result<()> {
         Command::Latency(args) => print(&latency::run(&args)?),
         Command::Floor(args) => baseline::run(&args),
         Command::Compare(args) => compare::run(&args),
+        Command::Acks(args) => acks::run(&args),
+        Command::Volume(args) => print(&volume::run(&args)?),
+        #[cfg(target_os = "linux")]
+        Command::ServeVolume(spec) => volume::device::serve(&spec),
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),
         Command::Rebalance(args) => rebalance::run(&args),

@@ -34,6 +34,7 @@ const CHECKS: &[Program] = &[
 /// The subcommands of the `bench` crate that start their own brokers. The first is the default.
 const BENCHMARKS: &[Program] = &[
     ("compare", "Throughput, latency and CPU, compared with Kafka. Needs root and 30 GB."),
+    ("acks", "What a sync adds to an acknowledgement, also while one disk stalls. Needs root."),
     ("compaction", "A compacted topic while brokers are killed, compared with Kafka."),
     ("limits", "Each kind of state in 256 MiB, and batches that expand. Needs root."),
     ("metrics", "The cost of /metrics with 10,000 partitions and 1,000 groups."),

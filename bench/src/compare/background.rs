@@ -1,4 +1,4 @@
-//! Measures a live topic beside heavy work on the same broker, and that work alone, on the limited and the plain disk.
+//! Measures a live topic beside heavy work on the same broker, and that work alone, on cloud volumes and the plain disk.
 //!
 //! Each broker has less memory than a load writes. A load ends only when its records are on the disk, so that a broker
 //! that does not sync gains nothing from its page cache.
@@ -10,12 +10,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use loadgen::Plan;
 
-use super::cloud_disk::{BYTES_PER_SECOND, BenchDisk, DiskKind};
 use super::defaults::{keyed_load, run_rounds};
+use super::disk::{BenchDisk, DiskKind};
 use super::report::Target::{AtLeast, AtMost};
-use super::{Args, median, report, settings, verified_fetch, wait_for_deletion};
+use super::{Args, median, report, verified_fetch, wait_for_deletion};
 use crate::latency;
 use crate::load::{self, FetchArgs, Target};
+use crate::volume::{BYTES_PER_SECOND, Spec};
 
 /// The memory of each broker, with its page cache.
 const MEMORY_BYTES: u64 = 1280 << 20;
@@ -23,6 +24,8 @@ const LIVE_BYTES_PER_SECOND: u64 = 500_000;
 const REPLAY_CONSUMERS: usize = 2;
 /// The p99 beside heavy work may be this many times the one without it, if that is more than Kafka's.
 const SLOWDOWN_MAX: f64 = 3.0;
+/// The period of a cgroup's limits. A request over the budget waits for the next one.
+const TIME_SLICE_MS: u64 = 100;
 const SHARE_MIN: f64 = 0.85;
 const AMPLIFICATION_MAX: f64 = 1.2;
 
@@ -69,10 +72,13 @@ type Load = fn(&Round) -> Written;
 /// Returns a Markdown table.
 pub(super) fn run(args: &Args) -> Result<String> {
     let mut table = String::from(report::TABLE_HEADER);
-    for kind in [DiskKind::Limited, DiskKind::Plain] {
-        println!("background: {}", kind.name());
+    let sliced = Spec { time_slice_ms: Some(TIME_SLICE_MS), ..args.volume };
+    for kind in [DiskKind::Cloud(args.volume), DiskKind::Cloud(sliced), DiskKind::Plain] {
+        println!("background: {kind}");
         let disk = BenchDisk::create(kind, 1)?.with_memory(MEMORY_BYTES);
-        let measure = |live: &Target| Trial { disk: &disk, live, seconds: args.seconds }.run();
+        let measure = |live: &Target, settings: &[String]| {
+            Trial { disk: &disk, live, settings, seconds: args.seconds }.run()
+        };
         let pairs = run_rounds(args, &disk, args.partitions, measure)?.into_pairs()?;
         table += &latency_rows(kind, &pairs);
         table += &throughput_rows(kind, &pairs)?;
@@ -86,7 +92,7 @@ fn values(pairs: &[(Round, Round)], figure: impl Fn(&Round) -> f64) -> Vec<(f64,
 
 fn latency_rows(kind: DiskKind, pairs: &[(Round, Round)]) -> String {
     let alone = values(pairs, |it| it.alone);
-    let name = format!("{}: p99 of a live topic", kind.name());
+    let name = format!("{kind}: p99 of a live topic");
     let mut rows = report::row(&name, "ms", &alone, Some(AtMost(1.0)));
     let tolerated = SLOWDOWN_MAX * median(alone.iter().map(|(klamm, _)| *klamm));
     let figures: [(&str, Figure); 3] = [
@@ -126,7 +132,7 @@ fn throughput_rows(kind: DiskKind, pairs: &[(Round, Round)]) -> Result<String> {
         rows += &report::row(name, "thousand/s", &records, target);
         let bytes = values(pairs, |it| load(it).megabytes_per_second);
         rows += &report::row("… bytes", "MB/s", &bytes, None);
-        if kind == DiskKind::Limited {
+        if kind != DiskKind::Plain {
             let limit = f64::from(BYTES_PER_SECOND) / 1e6;
             let share = values(pairs, |it| load(it).megabytes_per_second / limit);
             writeln!(
@@ -146,6 +152,8 @@ fn throughput_rows(kind: DiskKind, pairs: &[(Round, Round)]) -> Result<String> {
 struct Trial<'a> {
     disk: &'a BenchDisk,
     live: &'a Target,
+    /// Those of the live topic, which the others get too.
+    settings: &'a [String],
     seconds: u64,
 }
 
@@ -175,7 +183,7 @@ impl Trial<'_> {
 
     fn create_topic(&self, name: &str) -> Result<Target> {
         let topic = Target { topic: format!("{}-{name}", self.live.topic), ..self.live.clone() };
-        load::prepare_topic(&topic, &settings(None)).map(|()| topic)
+        load::prepare_topic(&topic, self.settings).map(|()| topic)
     }
 
     fn live_p99(&self) -> Result<f64> {

@@ -1,5 +1,4 @@
-//! Compares both systems at their default durability, with keyed records and with Kafka's own load tool, on the plain
-//! and the limited disk.
+//! Compares both systems with keyed records and with Kafka's own load tool, on cloud volumes and the plain disk.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -8,7 +7,8 @@ use anyhow::{Context, Result};
 use e2e::cluster::{Cluster, Product};
 use e2e::kafka::Kafka;
 
-use super::cloud_disk::{BenchDisk, DiskKind};
+use super::disk::{BenchDisk, DiskKind};
+use super::guarantees::Durability;
 use super::report::Target::{AtLeast, AtMost};
 use super::{Args, median, report, settings, wait_for_deletion};
 use crate::latency;
@@ -42,21 +42,33 @@ struct KeyedRound {
     writes_per_second: f64,
 }
 
-/// A disk, its number of brokers, and the target for a broker's write requests per second.
-type KeyedSetup = (DiskKind, i32, Option<f64>);
+/// Where a keyed load runs, and its targets.
+struct KeyedSetup {
+    kind: DiskKind,
+    brokers: i32,
+    /// For a broker's write requests per second.
+    writes_max: Option<f64>,
+}
 
-pub(super) const ONE_BROKER: &[KeyedSetup] =
-    &[(DiskKind::Limited, 1, None), (DiskKind::Plain, 1, Some(600.0))];
-pub(super) const THREE_BROKERS: &[KeyedSetup] = &[(DiskKind::Limited, 3, Some(150.0))];
+pub(super) fn keyed_on_one_broker(args: &Args) -> Result<String> {
+    let cloud = KeyedSetup { kind: DiskKind::Cloud(args.volume), brokers: 1, writes_max: None };
+    let plain = KeyedSetup { kind: DiskKind::Plain, brokers: 1, writes_max: Some(600.0) };
+    keyed(args, &[cloud, plain])
+}
+
+pub(super) fn keyed_on_three_brokers(args: &Args) -> Result<String> {
+    let writes_max = (args.durability == Durability::Replicated).then_some(150.0);
+    keyed(args, &[KeyedSetup { kind: DiskKind::Cloud(args.volume), brokers: 3, writes_max }])
+}
 
 /// Sends 1 MB/s to 500 partitions, and returns a Markdown table.
-pub(super) fn keyed(args: &Args, setups: &[KeyedSetup]) -> Result<String> {
+fn keyed(args: &Args, setups: &[KeyedSetup]) -> Result<String> {
     let mut table = String::from(report::TABLE_HEADER);
-    for &(kind, brokers, writes_max) in setups {
-        let name = format!("replication factor {brokers}, {}", kind.name());
+    for &KeyedSetup { kind, brokers, writes_max } in setups {
+        let name = format!("replication factor {brokers}, {kind}");
         println!("keyed: {name}");
         let disk = BenchDisk::create(kind, brokers)?;
-        let rounds = run_rounds(args, &disk, 500, |target| measure_keyed(&disk, target))?;
+        let rounds = run_rounds(args, &disk, 500, |target, _| measure_keyed(&disk, target))?;
         let klamm = median(rounds.klamm.iter().map(|round| round.writes_per_second));
         let verdict = writes_max.map(|limit| AtMost(limit).evaluate(klamm)).unwrap_or_default();
         if let Err(error) = &rounds.kafka {
@@ -105,22 +117,18 @@ struct PerfTestRound {
 pub(super) fn perf_test(args: &Args, tools: &Kafka) -> Result<String> {
     let mut table = String::from(report::TABLE_HEADER);
     for (kind, rate_min, cpu_max) in
-        [(DiskKind::Limited, 0.6, None), (DiskKind::Plain, 1.0, Some(0.8))]
+        [(DiskKind::Cloud(args.volume), 0.6, None), (DiskKind::Plain, 1.0, Some(0.8))]
     {
         let disk = BenchDisk::create(kind, 1)?;
         let pairs =
-            run_rounds(args, &disk, args.partitions, |target| measure_perf_test(tools, target))?
+            run_rounds(args, &disk, args.partitions, |target, _| measure_perf_test(tools, target))?
                 .into_pairs()?;
         let rates: Vec<_> = pairs
             .iter()
             .map(|(klamm, kafka)| (klamm.mib_per_second, kafka.mib_per_second))
             .collect();
-        table += &report::row(
-            &format!("{}: throughput", kind.name()),
-            "MiB/s",
-            &rates,
-            Some(AtLeast(rate_min)),
-        );
+        table +=
+            &report::row(&format!("{kind}: throughput"), "MiB/s", &rates, Some(AtLeast(rate_min)));
         let cpu: Vec<_> =
             pairs.iter().map(|(klamm, kafka)| (klamm.cpu_seconds, kafka.cpu_seconds)).collect();
         table += &report::row("… CPU", "s", &cpu, cpu_max.map(AtMost));
@@ -161,24 +169,26 @@ impl<T> Rounds<T> {
     }
 }
 
-/// Measures Klamm and Kafka in ABBA order, each time with a new topic. One more pair warms them up. If Kafka fails, it
+/// Measures Klamm and Kafka in ABBA order, each time with a new topic, whose settings `measure` gets. One more pair warms them up. If Kafka fails, it
 /// is stopped and Klamm goes on alone, because three JVMs can overload a small machine until requests time out.
 pub(super) fn run_rounds<T>(
     args: &Args,
     disk: &BenchDisk,
     partitions: i32,
-    measure: impl Fn(&Target) -> Result<T>,
+    measure: impl Fn(&Target, &[String]) -> Result<T>,
 ) -> Result<Rounds<T>> {
     let klamm = disk.launch("klamm", Product::Klamm(args.klamm.clone()), &args.settings)?;
     let mut kafka =
         Ok(disk.launch("kafka", Product::kafka()?, &[super::KAFKA_DELETE_DELAY.to_owned()])?);
     let (mut klamm_results, mut kafka_results) = (Vec::new(), Vec::new());
+    let guarantees = args.guarantees();
     let started_at = Instant::now();
     for number in 0..=args.pairs {
-        let run_round = |cluster: &Cluster| -> Result<T> {
+        let run_round = |cluster: &Cluster, durability: Option<&str>| -> Result<T> {
             let target = Target::for_cluster(cluster, &format!("round-{number}"), partitions)?;
-            load::prepare_topic(&target, &settings(None))?;
-            let result = measure(&target)?;
+            let settings = settings(durability);
+            load::prepare_topic(&target, &settings)?;
+            let result = measure(&target, &settings)?;
             load::delete_topic(&target)?;
             wait_for_deletion(&target.pids)?;
             Ok(result)
@@ -186,9 +196,11 @@ pub(super) fn run_rounds<T>(
         let is_klamm_first = number % 2 == 0;
         for is_klamm in [is_klamm_first, !is_klamm_first] {
             if is_klamm {
-                klamm_results.push(run_round(&klamm).context("Klamm's round failed")?);
+                let result = run_round(&klamm, Some(guarantees.klamm.klamm_setting()));
+                klamm_results.push(result.context("Klamm's round failed")?);
             } else if let Ok(cluster) = &kafka {
-                match run_round(cluster).context("Kafka's round failed") {
+                let result = run_round(cluster, guarantees.kafka.kafka_setting());
+                match result.context("Kafka's round failed") {
                     Ok(result) => kafka_results.push(result),
                     Err(error) => kafka = Err(error),
                 }

@@ -8,12 +8,13 @@
 
 mod background;
 pub(crate) mod cgroup;
-mod cloud_disk;
 mod cluster;
 mod defaults;
+pub(crate) mod disk;
+pub(crate) mod guarantees;
 mod neighbor;
 pub(crate) mod process;
-mod report;
+pub(crate) mod report;
 mod shapes;
 mod topics;
 
@@ -25,12 +26,14 @@ use e2e::kafka::{KAFKA_VERSION, Kafka};
 use serde::Serialize;
 
 use self::cluster::BenchCluster;
+use self::guarantees::{Durability, Guarantees};
 use self::process::BrokerProcess;
 use self::report::FOREIGN_CPU_MAX;
 pub(crate) use self::report::median;
 use crate::latency::{self, LatencyStats};
 use crate::load::{self, FetchArgs, FetchStats, ProduceArgs, ProduceStats, Target};
 use crate::usage::{Cost, Meter, resident_bytes};
+use crate::volume;
 
 const GB: u64 = 1_000_000_000;
 const MIB: f64 = 1_048_576.0;
@@ -83,6 +86,14 @@ pub(crate) struct Args {
     /// perf-test, neighbor, background, keyed-cluster.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Klamm's durability in the parts cluster, keyed, perf-test, background and keyed-cluster.
+    #[arg(long, value_enum, default_value_t = Durability::Fsync)]
+    durability: Durability,
+    /// Give Kafka equal guarantees: `flush.messages=1` wherever Klamm's topics have fsync.
+    #[arg(long)]
+    kafka_flush: bool,
+    #[command(flatten)]
+    volume: volume::Spec,
     /// A further broker setting for Klamm, `key=value`.
     #[arg(long = "set")]
     settings: Vec<String>,
@@ -91,12 +102,22 @@ pub(crate) struct Args {
     out: Option<PathBuf>,
 }
 
-/// A durability mode: its Klamm topic setting and its load parameters.
+impl Args {
+    /// Returns the guarantees of the parts that follow `--durability`.
+    fn guarantees(&self) -> Guarantees {
+        self.guarantees_with(self.durability)
+    }
+
+    fn guarantees_with(&self, klamm: Durability) -> Guarantees {
+        Guarantees { klamm, kafka: if self.kafka_flush { klamm } else { Durability::Replicated } }
+    }
+}
+
+/// A part that runs pairs of rounds: Klamm's durability and the load parameters.
 #[derive(Clone, Copy)]
 struct Mode {
     name: &'static str,
-    klamm_setting: &'static str,
-
+    durability: Durability,
     /// Records per second in the fixed-rate measurements, which both systems can sustain.
     rate: u64,
     /// The largest fraction of the machine that other processes, including the idle system, may use
@@ -122,31 +143,32 @@ const PARTS: [&str; 13] = [
     "keyed-cluster",
 ];
 
-/// 10 MB/s of 1 KiB records. Kafka does not fsync in either mode.
+/// 10 MB/s of 1 KiB records.
 const MODES: [Mode; 2] = [
     Mode {
         name: "replicated",
-        klamm_setting: "klamm.durability=replicated",
-
+        durability: Durability::Replicated,
         rate: 9_765,
         other_cpu_max: FOREIGN_CPU_MAX,
     },
     Mode {
         name: "fsync",
-        klamm_setting: "klamm.durability=fsync",
+        durability: Durability::Fsync,
         rate: 9_765,
         other_cpu_max: FOREIGN_CPU_MAX,
     },
 ];
 
-/// Three replicas, with the default durability of both systems.
-const CLUSTER_MODE: Mode = Mode {
-    name: "cluster",
-    klamm_setting: "klamm.durability=replicated",
-    // Three Kafka brokers on two cores fall behind at 10 MB/s.
-    rate: 976,
-    other_cpu_max: 2.0 * FOREIGN_CPU_MAX,
-};
+/// Three replicas.
+fn cluster_mode(args: &Args) -> Mode {
+    Mode {
+        name: "cluster",
+        durability: args.durability,
+        // Three Kafka brokers on two cores fall behind at 10 MB/s.
+        rate: 976,
+        other_cpu_max: 2.0 * FOREIGN_CPU_MAX,
+    }
+}
 
 /// A running broker or cluster that takes part in the comparison.
 trait SystemUnderTest {
@@ -182,6 +204,7 @@ impl SystemUnderTest for BrokerProcess {
 pub(crate) struct Round {
     mode: &'static str,
     peer: &'static str,
+    durability: Durability,
     produce: ProduceStats,
     /// One consumer that starts after the producers have finished.
     first_fetch: FetchStats,
@@ -248,10 +271,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
         for mode in MODES.iter().filter(|mode| is_selected(mode.name)) {
             let pairs = run_pairs(args, *mode, &mut klamm, &mut kafka)?;
-            println!("\n### {}\n\n{}", mode.name, report::table(&pairs)?);
+            print_part(mode.name, args.guarantees_with(mode.durability), &report::table(&pairs)?);
         }
         if is_selected("shapes") {
-            println!("\n### shapes\n\n{}", shapes::run(args, &kafka, &dir("shapes"))?);
+            print_part("shapes", Guarantees::NO_SYNCS, &shapes::run(args, &kafka, &dir("shapes"))?);
         }
         klamm.kill()?;
         kafka.kill()?;
@@ -275,21 +298,25 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         compare_clusters(args)?;
     }
     if is_selected("keyed") {
-        println!("\n### keyed\n\n{}", defaults::keyed(args, defaults::ONE_BROKER)?);
+        print_part("keyed", args.guarantees(), &defaults::keyed_on_one_broker(args)?);
     }
     if is_selected("perf-test") {
-        println!("\n### perf-test\n\n{}", defaults::perf_test(args, &jars)?);
+        print_part("perf-test", args.guarantees(), &defaults::perf_test(args, &jars)?);
     }
     if is_selected("neighbor") {
         println!("\n### neighbor\n\n{}", neighbor::run(args)?);
     }
     if is_selected("background") {
-        println!("\n### background\n\n{}", background::run(args)?);
+        print_part("background", args.guarantees(), &background::run(args)?);
     }
     if is_selected("keyed-cluster") {
-        println!("\n### keyed-cluster\n\n{}", defaults::keyed(args, defaults::THREE_BROKERS)?);
+        print_part("keyed-cluster", args.guarantees(), &defaults::keyed_on_three_brokers(args)?);
     }
     Ok(())
+}
+
+fn print_part(name: &str, guarantees: Guarantees, table: &str) {
+    println!("\n### {name}\n\n{guarantees}\n\n{table}");
 }
 
 fn print_ratio(name: &str, klamm_result: f64, kafka_result: f64, target: f64) {
@@ -307,8 +334,8 @@ fn compare_clusters(args: &Args) -> Result<()> {
     for system in [&mut klamm, &mut kafka] {
         warm_up(args, system).with_context(|| format!("{}'s warm-up", system.name()))?;
     }
-    let pairs = run_pairs(args, CLUSTER_MODE, &mut klamm, &mut kafka)?;
-    println!("\n### cluster\n\n{}", report::table(&pairs)?);
+    let pairs = run_pairs(args, cluster_mode(args), &mut klamm, &mut kafka)?;
+    print_part("cluster", args.guarantees(), &report::table(&pairs)?);
     Ok(())
 }
 
@@ -344,7 +371,7 @@ fn warm_up(args: &Args, system: &mut impl SystemUnderTest) -> Result<()> {
     load::prepare_topic(&target, &settings(None))?;
     measure_latency(
         &target,
-        if target.replicas > 1 { CLUSTER_MODE } else { MODES[0] },
+        if target.replicas > 1 { cluster_mode(args) } else { MODES[0] },
         if system.name() == "kafka" { WARM_UP_SECONDS } else { 1 },
     )?;
     load::delete_topic(&target)?;
@@ -359,19 +386,21 @@ fn run_pairs<C: SystemUnderTest>(
     klamm: &mut C,
     kafka: &mut C,
 ) -> Result<Vec<(Round, Round)>> {
-    let run_turn = |system: &mut C, setting| {
+    let guarantees = args.guarantees_with(mode.durability);
+    let run_turn = |system: &mut C, durability| {
         println!("{}: running {}", mode.name, system.name());
-        run_round(args, mode, system, setting).with_context(|| format!("{}'s round", system.name()))
+        run_round(args, Mode { durability, ..mode }, system)
+            .with_context(|| format!("{}'s round", system.name()))
     };
     let mut valid_pairs = Vec::new();
     let attempts = args.pairs * 2;
     for number in 0..attempts {
         let (klamm_result, kafka_result) = if number % 2 == 0 {
-            let klamm_result = run_turn(klamm, mode.klamm_setting.into())?;
-            (klamm_result, run_turn(kafka, None)?)
+            let klamm_result = run_turn(klamm, guarantees.klamm)?;
+            (klamm_result, run_turn(kafka, guarantees.kafka)?)
         } else {
-            let kafka_result = run_turn(kafka, None)?;
-            (run_turn(klamm, mode.klamm_setting.into())?, kafka_result)
+            let kafka_result = run_turn(kafka, guarantees.kafka)?;
+            (run_turn(klamm, guarantees.klamm)?, kafka_result)
         };
         let foreign = klamm_result.foreign_share().max(kafka_result.foreign_share());
         for round in [&klamm_result, &kafka_result] {
@@ -397,13 +426,12 @@ fn run_pairs<C: SystemUnderTest>(
 
 /// Runs one round: latency, single records, bulk produce and fetch, and latency again after the
 /// bulk topic is deleted.
-fn run_round(
-    args: &Args,
-    mode: Mode,
-    system: &mut impl SystemUnderTest,
-    setting: Option<&str>,
-) -> Result<Round> {
+fn run_round(args: &Args, mode: Mode, system: &mut impl SystemUnderTest) -> Result<Round> {
     system.resume()?;
+    let setting = match system.name() {
+        "kafka" => mode.durability.kafka_setting(),
+        _ => Some(mode.durability.klamm_setting()),
+    };
     let topic = |name| {
         let target = system.target(name, args.partitions)?;
         load::prepare_topic(&target, &settings(setting)).map(|()| target)
@@ -427,6 +455,7 @@ fn run_round(
     Ok(Round {
         mode: mode.name,
         peer: system.name(),
+        durability: mode.durability,
         produce,
         first_fetch,
         fetch,
@@ -437,7 +466,7 @@ fn run_round(
 }
 
 /// Waits until the brokers have freed the space of deleted topics, which would disturb the next round.
-fn wait_for_deletion(pids: &[u32]) -> Result<()> {
+pub(crate) fn wait_for_deletion(pids: &[u32]) -> Result<()> {
     std::thread::sleep(DELETE_DELAY);
     for pid in pids {
         let is_deleted = |entry: std::fs::DirEntry| {
@@ -553,7 +582,8 @@ fn measure_restart(args: &Args, system: &mut BrokerProcess) -> Result<f64> {
     system.erase().map(|()| seconds)
 }
 
-fn settings(extra: Option<&str>) -> Vec<String> {
+/// Returns the settings of a topic.
+pub(crate) fn settings(extra: Option<&str>) -> Vec<String> {
     // Delete files quickly, so that both systems free their page cache before the next round.
     ["file.delete.delay.ms=1000"].into_iter().chain(extra).map(str::to_owned).collect()
 }

@@ -1,4 +1,4 @@
-//! Measures the operations that wait for a sync on the limited disk: alone, and beside 3 MB/s of keyed records in 3,000
+//! Measures the operations that wait for a sync on a cloud volume: alone, and beside 3 MB/s of keyed records in 3,000
 //! `replicated` partitions.
 
 use std::fmt::Write as _;
@@ -14,8 +14,8 @@ use e2e::cluster::{Cluster, Product};
 use wire::record::NewRecord;
 
 use super::Args;
-use super::cloud_disk::{BenchDisk, DiskKind};
 use super::defaults::{WRITEBACK_SECONDS, keyed_load};
+use super::disk::{BenchDisk, DiskKind};
 use super::report::Target::AtMost;
 use crate::latency;
 use crate::load::{self, Target};
@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Returns a Markdown table.
 pub(super) fn run(args: &Args) -> Result<String> {
-    let disk = BenchDisk::create(DiskKind::Limited, 1)?;
+    let disk = BenchDisk::create(DiskKind::Cloud(args.volume), 1)?;
     let cluster = disk.launch("klamm", Product::Klamm(args.klamm.clone()), &args.settings)?;
     load::prepare_topic(&Target::for_cluster(&cluster, TOPIC, 1)?, &[])?;
     // The first operations create the internal topics.

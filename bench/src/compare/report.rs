@@ -19,13 +19,13 @@ const OVERLOADED_MS: f64 = 100.0;
 
 /// A bound for the ratio of Klamm to Kafka.
 #[derive(Clone, Copy)]
-pub(super) enum Target {
+pub(crate) enum Target {
     AtLeast(f64),
     AtMost(f64),
 }
 
 impl Target {
-    pub(super) fn evaluate(self, ratio: f64) -> String {
+    pub(crate) fn evaluate(self, ratio: f64) -> String {
         let (sign, limit, is_met) = match self {
             AtLeast(limit) => ('≥', limit, ratio >= limit),
             AtMost(limit) => ('≤', limit, ratio <= limit),

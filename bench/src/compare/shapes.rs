@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use wire::record::Codec;
 
+use super::guarantees::Durability;
 use super::process::BrokerProcess;
 use super::report::{self, FOREIGN_CPU_MAX, Target::AtMost};
-use super::{Args, MODES, settings, wait_for_deletion};
+use super::{Args, settings, wait_for_deletion};
 use crate::connection::Connection;
 use crate::load::{self, Target};
 use crate::usage::{Cost, Meter};
@@ -123,7 +124,7 @@ fn run_rounds(args: &Args, shape: &Shape, systems: &[&BrokerProcess]) -> Result<
 /// Returns the cost of one measurement, and its bytes of record values.
 fn measure(system: &BrokerProcess, shape: &Shape, seconds: u64) -> Result<(Cost, u64)> {
     let target = system.target("shape", shape.partitions)?;
-    let durability = (system.name == "klamm").then_some(MODES[0].klamm_setting);
+    let durability = (system.name == "klamm").then_some(Durability::Replicated.klamm_setting());
     load::prepare_topic(&target, &settings(durability))?;
     let result = match shape.traffic {
         Traffic::Light { record_bytes, batch_records, sticky_batches } => {
