@@ -27,13 +27,13 @@ fn client_history_is_valid_under_object_store_faults() {
 #[test]
 #[cfg(target_os = "linux")]
 fn synced_records_survive_power_loss_of_all_machines() {
-    assert_succeeds("power", &["--loss", "all-power", "--rounds", "2"]);
+    assert_succeeds("power", &["--durability", "fsync", "--rounds", "2"]);
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn journaled_records_survive_power_loss_on_ext4() {
-    assert_succeeds("power", &["--file-system", "ext4", "--seed", "1", "--rounds", "2"]);
+    assert_succeeds("power", &["--durability", "fsync", "--file-system", "ext4", "--rounds", "2"]);
 }
 
 #[test]

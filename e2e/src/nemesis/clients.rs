@@ -31,6 +31,10 @@ pub(crate) struct Clients {
     /// The time of each partition's latest acknowledgement, in microseconds like `longest_pause`.
     acked_at: BTreeMap<i32, i64>,
     longest_pause: i64,
+    /// The offset of each partition's latest acknowledgement.
+    acked_offsets: BTreeMap<i32, i64>,
+    /// The last offset that the reader got from each partition.
+    read_offsets: BTreeMap<i32, i64>,
     /// The latency of each acknowledged record, in microseconds.
     latencies_us: Vec<u32>,
 }
@@ -65,6 +69,8 @@ impl Clients {
             end_offsets,
             acked_at,
             longest_pause,
+            acked_offsets: BTreeMap::new(),
+            read_offsets: BTreeMap::new(),
             latencies_us,
         })
     }
@@ -77,10 +83,16 @@ impl Clients {
                 if let HistoryEvent::End { partition, offset } = timed.event {
                     self.end_offsets.insert(partition, offset);
                 }
-                if let HistoryEvent::Acked { partition, at, latency_us, .. } = timed.event {
+                if let HistoryEvent::Acked { partition, at, latency_us, offset, .. } = timed.event {
+                    self.acked_offsets.insert(partition, offset);
                     self.latencies_us.push(latency_us);
                     let before = self.acked_at.insert(partition, at).unwrap_or(at);
                     self.longest_pause = self.longest_pause.max(at - before);
+                }
+                if let HistoryEvent::Read { partition, records, .. } = &timed.event
+                    && let (ClientId::Reader(_), Some((offset, _))) = (client, records.last())
+                {
+                    self.read_offsets.insert(*partition, *offset);
                 }
                 if let HistoryEvent::Failed { partition, number, error } = &timed.event {
                     println!(
@@ -124,7 +136,18 @@ impl Clients {
         let since = now_us();
         wait_until("all partitions acknowledge records", timeout, || {
             self.poll();
-            Ok(self.acked_at.values().all(|at| *at > since).then_some(()))
+            let resumed = self.acked_at.values().filter(|at| **at > since).count();
+            Ok((resumed >= usize::try_from(self.history_client.partitions())?).then_some(()))
+        })
+    }
+
+    /// Waits until the reader has all records that were acknowledged so far, or a violation explains why it will not.
+    pub(crate) fn wait_for_reads(&mut self, timeout: Duration) -> Result<()> {
+        let acked = self.acked_offsets.clone();
+        wait_until("the acknowledged records of all partitions are read", timeout, || {
+            self.poll();
+            let is_read = |(partition, offset)| self.read_offsets.get(partition) >= Some(offset);
+            Ok((acked.iter().all(is_read) || self.has_violations()).then_some(()))
         })
     }
 

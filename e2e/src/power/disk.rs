@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use world::simulated::SeededRng;
@@ -18,7 +20,7 @@ pub(super) enum Unsynced {
     Random(SeededRng),
 }
 
-/// An in-memory file system.
+/// An in-memory file system. Its clones share their unchanged pages.
 #[derive(Clone)]
 pub(super) struct Disk {
     nodes: BTreeMap<u64, Inode>,
@@ -45,10 +47,17 @@ pub(super) enum Content {
 
 #[derive(Clone, Default)]
 pub(super) struct FileData {
-    current: Vec<u8>,
-    synced: Vec<u8>,
+    current: Pages,
+    synced: Pages,
     /// The pages that may differ from the synced version.
     dirty: BTreeSet<usize>,
+}
+
+/// One version of a file. A missing page is all zeros, and so are the bytes beyond the length.
+#[derive(Clone, Default)]
+struct Pages {
+    pages: Vec<Option<Arc<[u8; PAGE]>>>,
+    len: usize,
 }
 
 #[derive(Clone, Default)]
@@ -120,8 +129,21 @@ impl Disk {
         }
     }
 
+    /// Takes the content of `other`. Inode numbers are not reused, because the kernel may remember them.
+    pub(super) fn replace(&mut self, other: Self) {
+        self.nodes = other.nodes;
+        self.next_id = self.next_id.max(other.next_id);
+    }
+
+    /// Returns what a power loss would leave.
+    pub(super) fn after_power_loss(&self, unsynced: &mut Unsynced) -> Self {
+        let mut disk = self.clone();
+        disk.lose_power(unsynced);
+        disk
+    }
+
     /// Discards all, some or none of the unsynced data.
-    pub(super) fn lose_power(&mut self, unsynced: &mut Unsynced) {
+    fn lose_power(&mut self, unsynced: &mut Unsynced) {
         for node in self.nodes.values_mut() {
             match &mut node.content {
                 Content::File(data) => data.lose_power(unsynced),
@@ -139,56 +161,86 @@ impl Disk {
     }
 }
 
+impl Pages {
+    fn resize(&mut self, len: usize) {
+        self.pages.resize(len.div_ceil(PAGE), None);
+        if len < self.len
+            && let Some(Some(last)) = self.pages.get_mut(len / PAGE)
+        {
+            Arc::make_mut(last)[len % PAGE..].fill(0);
+        }
+        self.len = len;
+    }
+
+    /// Takes over a page of `other`, if that has it, and grows to include it.
+    fn copy_page(&mut self, other: &Self, page: usize) {
+        if let Some(content) = other.pages.get(page) {
+            self.resize(self.len.max(other.len.min((page + 1) * PAGE)));
+            self.pages[page].clone_from(content);
+        }
+    }
+}
+
+/// Splits a range of bytes into page numbers and the ranges within those pages.
+fn split_into_pages(bytes: Range<usize>) -> impl Iterator<Item = (usize, Range<usize>)> {
+    (bytes.start / PAGE..bytes.end.div_ceil(PAGE)).map(move |page| {
+        let start = page * PAGE;
+        (page, bytes.start.saturating_sub(start)..PAGE.min(bytes.end - start))
+    })
+}
+
 impl FileData {
     pub(super) fn len(&self) -> usize {
-        self.current.len()
+        self.current.len
     }
 
     /// Returns up to `len` bytes at `offset`.
-    pub(super) fn read(&self, offset: usize, len: usize) -> &[u8] {
-        let end = offset.saturating_add(len).min(self.current.len());
-        &self.current[offset.min(end)..end]
+    pub(super) fn read(&self, offset: usize, len: usize) -> Vec<u8> {
+        let end = offset.saturating_add(len).min(self.len());
+        let mut bytes = Vec::new();
+        for (page, range) in split_into_pages(offset.min(end)..end) {
+            bytes.extend(&self.current.pages[page].as_deref().unwrap_or(&[0; PAGE])[range]);
+        }
+        bytes
     }
 
-    pub(super) fn write(&mut self, offset: usize, data: &[u8]) {
+    pub(super) fn write(&mut self, offset: usize, mut data: &[u8]) {
         let end = offset + data.len();
-        if self.current.len() < end {
+        if self.len() < end {
             self.resize(end);
         }
-        self.current[offset..end].copy_from_slice(data);
-        self.dirty.extend(offset / PAGE..end.div_ceil(PAGE));
+        for (page, range) in split_into_pages(offset..end) {
+            let (part, rest) = data.split_at(range.len());
+            let content = self.current.pages[page].get_or_insert_with(|| Arc::new([0; PAGE]));
+            Arc::make_mut(content)[range].copy_from_slice(part);
+            self.dirty.insert(page);
+            data = rest;
+        }
     }
 
     pub(super) fn resize(&mut self, len: usize) {
-        let (first, last) = (self.current.len().min(len), self.current.len().max(len));
-        self.current.resize(len, 0);
-        self.dirty.extend(first / PAGE..last.div_ceil(PAGE));
+        self.dirty.extend(self.len().min(len) / PAGE..self.len().max(len).div_ceil(PAGE));
+        self.current.resize(len);
     }
 
     fn sync(&mut self) {
-        self.synced.resize(self.current.len(), 0);
+        self.synced.resize(self.current.len);
         for page in std::mem::take(&mut self.dirty) {
-            let (from, to) = (page * PAGE, ((page + 1) * PAGE).min(self.current.len()));
-            if from < to {
-                self.synced[from..to].copy_from_slice(&self.current[from..to]);
-            }
+            self.synced.copy_page(&self.current, page);
         }
     }
 
     fn lose_power(&mut self, unsynced: &mut Unsynced) {
         let dirty = std::mem::take(&mut self.dirty);
-        let Unsynced::Random(rng) = unsynced else { return self.current.clone_from(&self.synced) };
-        let keep_halves = rng.in_range(0..3);
-        let mut surviving = self.synced.clone();
-        for page in dirty {
-            let (from, to) = (page * PAGE, ((page + 1) * PAGE).min(self.current.len()));
-            if from < to && rng.chance(keep_halves, 2) {
-                surviving.resize(surviving.len().max(to), 0);
-                surviving[from..to].copy_from_slice(&self.current[from..to]);
+        if let Unsynced::Random(rng) = unsynced {
+            let keep_halves = rng.in_range(0..3);
+            for page in dirty {
+                if rng.chance(keep_halves, 2) {
+                    self.synced.copy_page(&self.current, page);
+                }
             }
         }
-        self.current.clone_from(&surviving);
-        self.synced = surviving;
+        self.current.clone_from(&self.synced);
     }
 }
 
@@ -250,6 +302,18 @@ mod tests {
         assert_eq!(disk.find(ROOT, OsStr::new("old")), Some(old));
         assert_eq!(disk.find(ROOT, OsStr::new("new")), None);
         assert!(disk.node(new).is_none());
+    }
+
+    #[test]
+    fn holes_and_truncated_bytes_read_as_zeros() {
+        let mut data = FileData::default();
+        data.write(PAGE - 2, &[1, 2, 3, 4]);
+        let before = data.clone();
+        data.resize(PAGE + 1);
+        data.write(3 * PAGE, &[5]);
+        assert_eq!(data.read(PAGE - 3, 5), [0, 1, 2, 3, 0]);
+        assert_eq!(data.read(3 * PAGE - 1, 10), [0, 5]);
+        assert_eq!(before.read(PAGE, 10), [3, 4]);
     }
 
     #[test]

@@ -4,12 +4,16 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::MutexGuard;
 
 use anyhow::Result;
 
-use super::disk::Unsynced;
+use super::disk::{Disk, Unsynced};
 use super::mount::MountedDisk;
 use crate::cache::run;
+
+/// Only the blocks that were ever written take memory.
+const IMAGE_BYTES: u64 = 2 << 30;
 
 /// The kind of file system that the brokers use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -31,16 +35,13 @@ impl FileSystem {
             Self::Xfs => Some("mkfs.xfs"),
         }
     }
-
-    /// The images are in memory, and XFS needs 300 MB.
-    fn image_bytes(self) -> u64 {
-        if self == Self::Xfs { 320 << 20 } else { 160 << 20 }
-    }
 }
 
 /// A mounted file system, unmounted when dropped.
 pub(super) struct MachineVolume {
     disk: MountedDisk,
+    /// The disk as it was before its first use.
+    empty: Disk,
     image: Option<PathBuf>,
     mount_point: PathBuf,
 }
@@ -51,25 +52,47 @@ impl MachineVolume {
         fs::create_dir(mount_point)?;
         let mount_point = mount_point.to_owned();
         let Some(mkfs) = kind.mkfs() else {
-            return Ok(Self { disk: MountedDisk::mount(&mount_point)?, image: None, mount_point });
+            let disk = MountedDisk::mount(&mount_point)?;
+            return Ok(Self { disk, empty: Disk::new(), image: None, mount_point });
         };
         let device_dir = mount_point.with_extension("device");
         fs::create_dir(&device_dir)?;
         let disk = MountedDisk::mount(&device_dir)?;
         let image = device_dir.join("image");
-        File::create(&image)?.set_len(kind.image_bytes())?;
-        let block_size = if kind == FileSystem::Xfs { "size=4096" } else { "4096" };
-        run(Command::new(mkfs).args(["-q", "-b", block_size]).arg(&image))?;
+        File::create(&image)?.set_len(IMAGE_BYTES)?;
+        let options: &[&str] = match kind {
+            FileSystem::Xfs => &["-b", "size=4096"],
+            _ => &["-b", "4096", "-E", "assume_storage_prezeroed=1"],
+        };
+        run(Command::new(mkfs).arg("-q").args(options).arg(&image))?;
         File::open(&image)?.sync_all()?;
         File::open(&device_dir)?.sync_all()?;
-        let volume = Self { disk, image: Some(image), mount_point };
+        let empty = disk.halt().clone();
+        let volume = Self { disk, empty, image: Some(image), mount_point };
         volume.mount_image()?;
         Ok(volume)
     }
 
+    /// Returns the disk, which completes no request until the guard is dropped.
+    pub(super) fn halt(&self) -> MutexGuard<'_, Disk> {
+        self.disk.halt()
+    }
+
     /// Simulates a power loss. No process may have a file open.
     pub(super) fn lose_power(&self, unsynced: &mut Unsynced) -> Result<()> {
-        self.disk.lose_power(unsynced, || self.unmount_image())?;
+        let remains = self.halt().after_power_loss(unsynced);
+        self.remount(remains)
+    }
+
+    /// Replaces the disk with an empty one. No process may have a file open.
+    pub(super) fn erase(&self) -> Result<()> {
+        self.remount(self.empty.clone())
+    }
+
+    /// Continues from `content`, without what the unmount writes. No process may have a file open.
+    pub(super) fn remount(&self, content: Disk) -> Result<()> {
+        self.unmount_image()?;
+        self.halt().replace(content);
         self.mount_image()
     }
 

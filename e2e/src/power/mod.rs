@@ -3,27 +3,38 @@
 
 mod disk;
 mod file_system;
+mod machines;
 mod mount;
+mod transactions;
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::ops::Range;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use world::simulated::SeededRng;
 
-use crate::cluster::{Cluster, ClusterSpec, Machine, Product};
+use crate::cluster::{Cluster, ClusterSpec, Product};
 use crate::history::HistoryClient;
+use crate::monitoring;
 use crate::nemesis::checker::{CheckReport, Violation};
 use crate::nemesis::{self, Clients};
 use crate::network::Network;
-use disk::Unsynced;
+use crate::process::wait_until;
 pub use file_system::FileSystem;
-use file_system::MachineVolume;
+use machines::Machines;
+use transactions::{INVOICES, PAYMENTS, Transactions};
 
 const TOPIC: &str = "journal";
-/// How long the cluster runs normally between rounds.
+/// The other topics of [`Loss::AllPower`].
+const OTHER_TOPICS: [&str; 4] = [PAYMENTS, INVOICES, "__consumer_offsets", "__transaction_state"];
+const UNCLEAN_ELECTIONS: &str = "klamm_unclean_leader_elections_total";
+/// Records per second and producer beside the large records. A backlog would lengthen each round.
+const ALL_POWER_RATE: u32 = 300;
+/// How long a whole cluster runs before all its machines lose power. This spans the interval of background flushes.
+const LOAD_TIME: Range<Duration> = Duration::from_millis(300)..Duration::from_millis(1300);
+/// How long it runs before the other failures.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The timeout for acknowledgements to resume.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,30 +49,63 @@ const HEAD_START: Duration = Duration::from_secs(8);
 pub enum Loss {
     /// The machines stay up.
     Processes,
-    /// All machines lose power. Topics use `durability=fsync`, and their load needs both ways of syncing.
+    /// All machines lose power, under a load that has transactions and needs both ways of syncing. In every third round,
+    /// one of three disks is lost too. Its broker returns empty, once the other two serve.
     AllPower,
     /// One machine loses power.
     OnePower,
     /// Two machines lose power but keep their boot IDs, and their brokers return first. They would wait
-    /// for the third if they noticed the loss. This control ends at the first violation.
+    /// for the third if they noticed the loss. This is a control.
     Unnoticed,
 }
 
-/// The parameters of a run.
-#[derive(Clone, Copy, Debug)]
+/// A value of `klamm.durability`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Durability {
+    /// No record may be lost.
+    Fsync,
+    /// The control, which must lose records.
+    Replicated,
+}
+
+/// The parameters of a run, which has one cluster.
+#[derive(Clone, Debug)]
 pub struct Plan {
     /// The failure to inject.
     pub loss: Loss,
+    /// With [`Loss::AllPower`], the topics' durability, or `None` for the default. Otherwise it is `replicated`.
+    pub durability: Option<Durability>,
     /// The brokers' file system.
     pub file_system: FileSystem,
     /// One or three. With one, no intact replica can hide a bad replay of the journal.
     pub brokers: i32,
     /// The number of partitions that are written to.
     pub partitions: i32,
-    /// The maximum number of rounds.
-    pub rounds: u64,
-    /// The seed that selects the lost pages and the write mode.
+    /// The numbers of the rounds.
+    pub rounds: Range<u64>,
+    /// The seed that selects the times of the cuts, the lost pages and the write mode.
     pub seed: u64,
+}
+
+impl Plan {
+    /// Whether the run must lose records, to show that the check can fail.
+    pub fn is_control(&self) -> bool {
+        self.loss == Loss::Unnoticed || self.durability == Some(Durability::Replicated)
+    }
+
+    fn topic_settings(&self) -> &'static [(&'static str, &'static str)] {
+        match (self.loss, self.durability) {
+            (Loss::AllPower, None) => &[],
+            (Loss::AllPower, Some(Durability::Fsync)) => &[("klamm.durability", "fsync")],
+            _ => &[("klamm.durability", "replicated")],
+        }
+    }
+
+    /// Returns the broker whose disk is lost in a round. The control has none: its partitions would wait for it.
+    fn lost_disk(&self, round: u64) -> Option<i32> {
+        let is_lost = self.brokers == 3 && !self.is_control() && round % 3 == 1;
+        is_lost.then_some((round / 3 % 3) as i32 + 1)
+    }
 }
 
 /// The result of a run.
@@ -75,9 +119,13 @@ pub struct Outcome {
     pub brokers: i32,
     /// The number of partitions.
     pub partitions: i32,
-    /// The maximum number of rounds.
+    /// The number of completed rounds.
     pub rounds: u64,
-    /// The longest time from restarting the brokers to the first acknowledgement, in milliseconds.
+    /// The number of those in which a disk was lost.
+    pub lost_disks: u64,
+    /// The number of transactions whose commit was acknowledged.
+    pub transactions: u64,
+    /// The longest time from restarting the brokers until they acknowledge records, in milliseconds.
     #[serde(rename = "back_ms")]
     pub recovery_ms: u64,
     /// The checker's counts and violations.
@@ -101,7 +149,9 @@ impl Loss {
 
     fn settings(self, seed: u64) -> Vec<String> {
         let settings: &[&str] = match self {
-            Self::Processes | Self::AllPower => &[],
+            Self::Processes => &[],
+            // The operator and `klamm up` set this minimum, which the offsets topic needs to do without a broker.
+            Self::AllPower => &["min.insync.replicas=2", "transaction.state.log.num.partitions=3"],
             // Effectively disable background flushes, so that there is unsynced data to lose.
             Self::OnePower | Self::Unnoticed => &["klamm.flush.interval.ms=60000"],
         };
@@ -118,134 +168,187 @@ impl Loss {
             .map(ToString::to_string)
             .collect()
     }
-
-    fn durability(self) -> &'static str {
-        if self == Self::AllPower { "fsync" } else { "replicated" }
-    }
 }
 
-/// The simulated machines, each with a disk that can lose power and a boot ID file.
-struct Machines {
-    disks: Vec<MachineVolume>,
-    boot_ids: Vec<PathBuf>,
+/// A cluster under load. The fields are in the order of dropping: brokers stop before their disks are unmounted.
+struct Run<'a> {
+    plan: &'a Plan,
+    clients: Clients,
+    /// Only with [`Loss::AllPower`]. They sync the journal, which would leave the other failures nothing to lose.
+    transactions: Option<Transactions>,
+    cluster: Cluster,
+    machines: Machines,
     rng: SeededRng,
-    unsynced: Unsynced,
+    lost_disks: u64,
 }
 
-impl Machines {
-    fn set_up(plan: &Plan, dir: &Path) -> Result<(Self, Vec<Machine>)> {
-        let Plan { file_system, brokers, seed, .. } = *plan;
-        let mut machines = Vec::new();
-        let (disks, boot_ids, rng) = (Vec::new(), Vec::new(), SeededRng::new(seed, &["power"]));
-        let mut hosts = Self {
-            disks,
-            boot_ids,
-            rng,
-            unsynced: Unsynced::Random(SeededRng::new(seed, &["pages"])),
-        };
-        for id in 1..=brokers {
-            let (disk, boot_id) = (dir.join(format!("disk-{id}")), dir.join(format!("boot-{id}")));
-            hosts.disks.push(MachineVolume::create(file_system, &disk)?);
-            hosts.boot_ids.push(boot_id.clone());
-            hosts.boot(machines.len())?;
-            machines.push(Machine { data_dir: disk.join("data"), boot_id: Some(boot_id) });
-        }
-        Ok((hosts, machines))
-    }
-
-    fn lose_power(&mut self, index: usize) -> Result<()> {
-        self.disks[index].lose_power(&mut self.unsynced)
-    }
-
-    /// Writes a new boot ID.
-    fn boot(&mut self, index: usize) -> Result<()> {
-        Ok(fs::write(&self.boot_ids[index], format!("{:032x}\n", self.rng.next_u64()))?)
-    }
-
-    fn inject(&mut self, loss: Loss, round: u64) -> Result<()> {
-        let victim = usize::try_from(round)? % self.disks.len();
-        match loss {
-            Loss::Processes => {}
-            Loss::AllPower => {
-                for index in 0..self.disks.len() {
-                    self.lose_power(index)?;
-                    self.boot(index)?;
-                }
-            }
-            Loss::OnePower => {
-                self.lose_power(victim)?;
-                self.boot(victim)?;
-            }
-            Loss::Unnoticed => {
-                // A torn journal would reveal the loss, and a whole one would undo it.
-                for disk in self.disks.iter().take(2) {
-                    disk.lose_power(&mut Unsynced::Lost)?;
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Kills all brokers at once in each round, with their disks in `dir`.
+/// Kills all brokers at once in each round, with their disks in `dir`. The run ends at the first violation. It returns
+/// the network for the next run, because a sandbox has only one.
 ///
 /// # Errors
 /// If the harness fails. Violations by the brokers are reported in the outcome.
-pub fn run(plan: &Plan, dir: &Path, commit: &str) -> Result<Outcome> {
-    let Plan { loss, brokers, partitions, rounds, seed, .. } = *plan;
-    let (mut hosts, machines) = Machines::set_up(plan, dir)?;
-    let spec = ClusterSpec {
-        count: brokers,
-        product: Product::klamm()?,
-        network: Some(Network::create(&Vec::from_iter(1..=brokers))?),
-        settings: loss.settings(seed),
-        prefix: Vec::new(),
-        machines: Some(machines),
-    };
-    let mut cluster = Cluster::launch(spec)?;
-    cluster.create_topic_with(TOPIC, partitions, &[("klamm.durability", loss.durability())])?;
-    cluster.wait_until_in_sync(TOPIC)?;
-    let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, partitions)?
-        .with_bursts(loss == Loss::AllPower);
-    let mut clients = Clients::start(history_client, Clients::RATE, true)?;
+pub fn run(plan: &Plan, dir: &Path, network: Network, commit: &str) -> Result<(Outcome, Network)> {
+    let mut run = Run::start(plan, dir, network)?;
     let mut longest_recovery = Duration::ZERO;
-    for round in 0..rounds {
-        poll_for(&mut clients, SETTLE_TIME);
-        // Each offset commit syncs the journal, which would leave almost nothing to lose.
-        if matches!(loss, Loss::OnePower | Loss::Unnoticed) {
-            clients.set_members_paused(true)?;
-            poll_for(&mut clients, SETTLE_TIME / 2);
-        }
-        for id in cluster.ids() {
-            cluster.kill(id)?;
-        }
-        clients.set_members_paused(false)?;
-        hosts.inject(loss, round)?;
-        match restart_all(&mut cluster, &mut clients, loss) {
-            Ok(elapsed) => longest_recovery = longest_recovery.max(elapsed),
+    let mut rounds = 0;
+    for round in plan.rounds.clone() {
+        let started_at = Instant::now();
+        let result = match plan.loss {
+            Loss::AllPower => run.cut_all(round),
+            _ => run.kill_all(round),
+        };
+        match result {
+            Ok(recovery) => {
+                let took = started_at.elapsed();
+                println!("round {round} took {took:.1?}; writes resumed in {recovery:.1?}");
+                longest_recovery = longest_recovery.max(recovery);
+            }
             Err(error) => {
-                clients.report_violation(Violation::Stuck, format!("round {round}: {error:#}"));
+                let detail = format!("round {round}: {error:#}\n{}", run.cluster.recent_output());
+                run.clients.report_violation(Violation::Stuck, detail);
                 break;
             }
         }
-        if loss == Loss::Unnoticed && clients.has_violations() {
+        rounds += 1;
+        if run.clients.has_violations() {
             break;
         }
     }
-    poll_for(&mut clients, SETTLE_TIME);
+    poll_for(&mut run.clients, LOAD_TIME.start);
+    let transactions = run.transactions.as_ref().map_or(0, Transactions::committed);
+    for (violation, detail) in run.transactions.map(Transactions::finish).unwrap_or_default() {
+        run.clients.report_violation(violation, detail);
+    }
     let outcome = Outcome {
         commit: commit.to_owned(),
-        loss,
-        brokers,
-        partitions,
+        loss: plan.loss,
+        brokers: plan.brokers,
+        partitions: plan.partitions,
         rounds,
+        lost_disks: run.lost_disks,
+        transactions,
         recovery_ms: u64::try_from(longest_recovery.as_millis())?,
-        report: clients.finish(|| cluster.recent_output()),
+        report: run.clients.finish(|| run.cluster.recent_output()),
     };
-    // Stop the brokers before unmounting their disks.
-    drop(cluster);
-    drop(hosts);
-    Ok(outcome)
+    Ok((outcome, run.cluster.into_network().context("the cluster has no network")?))
+}
+
+impl<'a> Run<'a> {
+    fn start(plan: &'a Plan, dir: &Path, network: Network) -> Result<Self> {
+        let is_all_power = plan.loss == Loss::AllPower;
+        let machines = Machines::set_up(plan, dir)?;
+        let cluster = Cluster::launch(ClusterSpec {
+            count: plan.brokers,
+            product: Product::klamm()?,
+            network: Some(network),
+            settings: plan.loss.settings(plan.seed),
+            prefix: Vec::new(),
+            machines: Some(machines.for_cluster()),
+        })?;
+        cluster.create_topic_with(TOPIC, plan.partitions, plan.topic_settings())?;
+        cluster.wait_until_in_sync(TOPIC)?;
+        if is_all_power {
+            for topic in [PAYMENTS, INVOICES] {
+                cluster.create_topic_with(
+                    topic,
+                    transactions::PARTITIONS,
+                    plan.topic_settings(),
+                )?;
+                cluster.wait_until_in_sync(topic)?;
+            }
+        }
+        let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, plan.partitions)?
+            .with_bursts(is_all_power);
+        let rate = if is_all_power { ALL_POWER_RATE } else { Clients::RATE };
+        let mut run = Self {
+            plan,
+            clients: Clients::start(history_client, rate, true)?,
+            transactions: is_all_power.then(|| Transactions::start(&cluster.bootstrap())),
+            cluster,
+            machines,
+            rng: SeededRng::new(plan.seed, &["rounds"]),
+            lost_disks: 0,
+        };
+        if is_all_power {
+            run.wait_until_served().with_context(|| run.cluster.recent_output())?;
+            run.wait_until_whole()?;
+        }
+        Ok(run)
+    }
+
+    /// Runs a round of [`Loss::AllPower`], and returns the time from the restart until all partitions acknowledge.
+    fn cut_all(&mut self, round: u64) -> Result<Duration> {
+        poll_for(&mut self.clients, self.rng.duration(&LOAD_TIME));
+        let lost = self.plan.lost_disk(round);
+        self.machines.cut_all(&mut self.cluster, lost)?;
+        for id in self.cluster.ids().into_iter().filter(|id| Some(*id) != lost) {
+            self.cluster.start_broker(id)?;
+        }
+        let recovery = self.wait_until_served()?;
+        if let Some(id) = lost {
+            self.cluster.start_broker(id)?;
+            self.lost_disks += 1;
+        }
+        self.wait_until_whole()?;
+        // Each broker counts since its start. The control is expected to need such elections.
+        let unclean = monitoring::sum(&self.cluster.metrics()?, UNCLEAN_ELECTIONS)
+            .with_context(|| format!("no broker exports {UNCLEAN_ELECTIONS}"))?;
+        if unclean > 0.0 && !self.plan.is_control() {
+            let detail = format!("{unclean} in round {round}\n{}", self.cluster.recent_output());
+            self.clients.report_violation(Violation::UncleanElection, detail);
+        }
+        Ok(recovery)
+    }
+
+    /// Waits until every partition has taken and served new records, and a new transaction is committed. Returns the
+    /// time until the first of these.
+    fn wait_until_served(&mut self) -> Result<Duration> {
+        let started_at = Instant::now();
+        let transactions = self.transactions.as_ref().context("there are no transactions")?;
+        // The next commit may belong to a transaction from before the cut.
+        let commits = transactions.committed() + 2;
+        self.clients.wait_for_acks(RECOVERY_TIMEOUT)?;
+        let recovery = started_at.elapsed();
+        self.clients.wait_for_reads(RECOVERY_TIMEOUT)?;
+        wait_until("a transaction is committed", RECOVERY_TIMEOUT, || {
+            self.clients.poll();
+            Ok((transactions.committed() >= commits).then_some(()))
+        })?;
+        Ok(recovery)
+    }
+
+    /// Waits until every broker is a voter and all replicas are in sync, so that the next cut is the only fault.
+    fn wait_until_whole(&mut self) -> Result<()> {
+        let ids = self.cluster.ids();
+        ids.iter().try_for_each(|id| self.cluster.wait_until_ready(*id))?;
+        for topic in [TOPIC].into_iter().chain(OTHER_TOPICS) {
+            self.cluster.wait_until_in_sync(topic)?;
+        }
+        wait_until("all brokers are voters", RECOVERY_TIMEOUT, || {
+            Ok(self.cluster.voters().is_ok_and(|voters| voters.len() == ids.len()).then_some(()))
+        })
+    }
+
+    /// Runs a round of the other failures, and returns the time from the restart until the first acknowledgement.
+    fn kill_all(&mut self, round: u64) -> Result<Duration> {
+        let loss = self.plan.loss;
+        poll_for(&mut self.clients, SETTLE_TIME);
+        // Each offset commit syncs the journal, which would leave almost nothing to lose.
+        if loss != Loss::Processes {
+            self.clients.set_members_paused(true)?;
+            poll_for(&mut self.clients, SETTLE_TIME / 2);
+        }
+        for id in self.cluster.ids() {
+            self.cluster.kill(id)?;
+        }
+        self.clients.set_members_paused(false)?;
+        match loss {
+            Loss::OnePower => self.machines.cut_one(round)?,
+            Loss::Unnoticed => self.machines.cut_two_unnoticed()?,
+            Loss::Processes | Loss::AllPower => {}
+        }
+        restart_all(&mut self.cluster, &mut self.clients, loss)
+    }
 }
 
 fn poll_for(clients: &mut Clients, duration: Duration) {
@@ -269,11 +372,7 @@ fn restart_all(cluster: &mut Cluster, clients: &mut Clients, loss: Loss) -> Resu
     }
     while clients.acked() == before {
         clients.poll();
-        anyhow::ensure!(
-            started_at.elapsed() < RECOVERY_TIMEOUT,
-            "nothing is acknowledged\n{}",
-            cluster.recent_output()
-        );
+        anyhow::ensure!(started_at.elapsed() < RECOVERY_TIMEOUT, "nothing is acknowledged");
     }
     let elapsed = started_at.elapsed();
     for id in cluster.ids() {

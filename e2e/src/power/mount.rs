@@ -13,7 +13,7 @@ use fuser::{
     ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 
-use super::disk::{Content, DirEntries, Disk, FileData, ROOT, Unsynced};
+use super::disk::{Content, DirEntries, Disk, FileData, ROOT};
 
 /// Disables kernel caching, because a power loss invalidates everything cached.
 const TTL: Duration = Duration::ZERO;
@@ -41,17 +41,9 @@ impl MountedDisk {
         Ok(Self { disk, _session: session.context("mounting the simulated disk")? })
     }
 
-    /// Simulates a power loss. `close` must close all files, and whatever it writes is lost.
-    pub(super) fn lose_power(
-        &self,
-        unsynced: &mut Unsynced,
-        close: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
-        let mut surviving = lock(&self.disk).clone();
-        surviving.lose_power(unsynced);
-        close()?;
-        *lock(&self.disk) = surviving;
-        Ok(())
+    /// Returns the disk, which completes no request until the guard is dropped.
+    pub(super) fn halt(&self) -> MutexGuard<'_, Disk> {
+        lock(&self.disk)
     }
 }
 
@@ -250,7 +242,7 @@ impl Filesystem for FuseDisk {
     ) {
         match self.disk().node(id.0).map(|node| &node.content) {
             Some(Content::File(bytes)) => {
-                reply.data(bytes.read(index(offset), index(u64::from(size))));
+                reply.data(&bytes.read(index(offset), index(u64::from(size))));
             }
             _ => reply.error(Errno::ENOENT),
         }

@@ -39,6 +39,10 @@ pub enum Violation {
     Invented,
     /// A record that had to be rejected was acknowledged or read.
     Aborted,
+    /// Only some records of a transaction are visible.
+    Torn,
+    /// The controller elected a leader that may lack committed records.
+    UncleanElection,
     /// A poll returned records that the same reader had already read.
     PollBack,
     /// A poll skipped records that the reader had not read.
