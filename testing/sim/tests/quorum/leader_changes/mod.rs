@@ -115,12 +115,12 @@ fn slow_disk_of_the_old_leader_does_not_delay_its_successor() {
     }
 }
 
-/// With three replicas, neither acknowledgements nor the heartbeats that renew the leader lease
+/// With `replicated`, neither acknowledgements nor the heartbeats that renew the leader lease
 /// wait for a disk.
 #[test]
 fn leaders_keep_serving_while_slow_disks_delay_a_metadata_change() {
     for seed in 30..36 {
-        run(seed, async |cluster| {
+        run_with(seed, &[("klamm.durability", "replicated")], async |cluster| {
             let controller = cluster.wait_until_ready().await;
             for leader in 1..=3 {
                 let replicas = [leader, leader % 3 + 1, (leader + 1) % 3 + 1];

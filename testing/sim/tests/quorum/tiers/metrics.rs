@@ -86,10 +86,10 @@ fn upload_lag_is_not_reset_by_a_restart() {
     });
 }
 
-/// No replica can prove that it has the records that were acknowledged in the last second.
+/// With `replicated`, no replica can prove that it has the records that were acknowledged in the last second.
 #[test]
 fn power_loss_of_all_brokers_counts_as_an_unclean_election() {
-    run_with(364, &[HTTP], async |cluster| {
+    run_with(364, &[HTTP, ("klamm.durability", "replicated")], async |cluster| {
         let via = cluster.wait_until_ready().await;
         create_on(cluster, via, TOPIC, &NODES).await;
         NODES.iter().for_each(|id| cluster.power_loss(*id));
