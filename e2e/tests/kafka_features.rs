@@ -35,20 +35,20 @@ fn kafka_features_describes_the_levels_and_shows_why_a_change_is_refused() -> Re
     let server = Server::start(&[])?;
     let tool = Tool { kafka: &kafka, address: server.address() };
     let described = tool.finalized()?;
-    for field in ["SupportedMinVersion: 12", "SupportedMaxVersion: 12", "FinalizedVersionLevel: 12"]
+    for field in ["SupportedMinVersion: 12", "SupportedMaxVersion: 13", "FinalizedVersionLevel: 13"]
     {
         ensure!(described.contains(field), "{field}: {described}");
     }
     for (line, expected) in [
-        (format!("upgrade --feature {FEATURE}=12 --dry-run"), "can be upgraded to 12"),
+        (format!("upgrade --feature {FEATURE}=13 --dry-run"), "can be upgraded to 13"),
         (format!("downgrade --feature {FEATURE}=9"), "cannot be lowered"),
-        (format!("upgrade --feature {FEATURE}=13"), "supports levels 12 to 12"),
+        (format!("upgrade --feature {FEATURE}=14"), "supports levels 12 to 13"),
         ("upgrade --feature no.such.feature=1".to_owned(), "unknown feature"),
     ] {
         let output = tool.run(&line)?;
         ensure!(output.contains(expected), "{line}: {output}");
         let described = tool.finalized()?;
-        ensure!(described.contains("FinalizedVersionLevel: 12"), "{line}: {described}");
+        ensure!(described.contains("FinalizedVersionLevel: 13"), "{line}: {described}");
     }
     Ok(())
 }

@@ -142,16 +142,16 @@ fn blocked_scale_down_is_cancelled_by_the_next_run() {
 fn a_new_cluster_is_finalized_and_its_level_cannot_be_lowered() {
     let up = Up::with(ONE_BROKER);
     let level = || json(&up, "cluster features -o json")[0]["finalized"].clone();
-    assert_eq!(level(), 12, "a new cluster has the highest level");
+    assert_eq!(level(), 13, "a new cluster has the highest level");
     let features = up.ok("cluster features");
     assert!(
-        features.contains("klamm.metadata.version") && features.contains(" to 12"),
+        features.contains("klamm.metadata.version") && features.contains(" to 13"),
         "{features}"
     );
     assert_eq!(up.run("cluster finalize --level 1").code, 1);
     assert_eq!(up.run("cluster finalize --level 1 --downgrade").code, 2);
-    assert_eq!(level(), 12);
-    assert!(up.ok("cluster finalize").contains("already finalized at level 12"));
+    assert_eq!(level(), 13);
+    assert!(up.ok("cluster finalize").contains("already finalized at level 13"));
     let unknown = up.run("cluster finalize --feature no.such.feature");
     assert!(
         unknown.code == 1 && unknown.err.contains("with `klamm cluster features`"),

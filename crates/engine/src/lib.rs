@@ -17,6 +17,7 @@
 pub mod broker_sessions;
 pub mod capacity;
 mod codec;
+pub mod commit_rule;
 pub mod disk;
 pub mod disk_history;
 pub mod fetch_session;

@@ -7,9 +7,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::commit_rule::{CommitRule, Stored};
 use engine::log::{Epochs, LogState};
 use engine::metadata::{LogReport, LogSummary, Partition};
-use engine::replication::commit::{CommitRule, Stored};
 use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
 use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderState};
 use engine::replication::replica::{Event, Facts, Replica, State, Truncation, TruncationKind};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use config::{Properties, Settings};
+use engine::commit_rule::CommitRule;
 use engine::metadata::Partition;
-use engine::replication::commit::CommitRule;
 use engine::{BrokerId, LeaderEpoch};
 use stateright::{Model, Property};
 

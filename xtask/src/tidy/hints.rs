@@ -20,7 +20,7 @@ const DECODERS: &[&str] = &[
     // Messages of CEL rules.
     "crds/src/rules/mod.rs",
     // Errors of openraft.
-    "broker/cluster/src/quorum/leadership.rs",
+    "broker/cluster/src/quorum/leadership/mod.rs",
 ];
 
 /// The code that may write a hint into a text, because the text only becomes a response, a condition, an Event, a

@@ -25,9 +25,9 @@ use world::{File, OpenMode, World};
 use super::codec::Codec;
 use super::disk_writer::DiskWriter;
 use super::format::{FileKind, StoreError, log_header, put_entry, scan, seal, unseal};
+use super::leadership::vote_hold::VoteHold;
 use super::proposal::{Entry, LogId, Types, Vote};
 use super::synced;
-use super::vote_hold::VoteHold;
 
 /// The maximum size of the entries in one message to a follower, unless it has only one entry.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;

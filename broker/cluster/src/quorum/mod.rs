@@ -20,13 +20,12 @@
 //! | `log_store`, `state_machine` | The vote and log; the state and snapshot |
 //! | `disk_writer`, `synced` | Writes on a full disk; the synced index marker |
 //! | `transport`, `serve` | Outgoing and incoming Raft messages |
-//! | `vote_hold` | Time for an election on slow disks |
 //! | `formation` | Forming a new quorum |
 //! | `lineage`, `recover` | Manual recovery after a majority of voters is lost, or from snapshots |
 //! | `copies` | Recognizing a copy of a disk |
 //! | `voters` | Adding and removing voters |
 //! | `observer` | Following the metadata without a vote |
-//! | `leadership` | Tracking the active controller |
+//! | `leadership` | Tracking the active controller, and time for an election on slow disks |
 
 mod codec;
 mod copies;
@@ -45,7 +44,6 @@ mod serve;
 mod state_machine;
 mod synced;
 mod transport;
-mod vote_hold;
 mod voters;
 
 #[cfg(test)]

@@ -30,11 +30,11 @@ use world::World;
 use world::clock::LocalFuture;
 
 use super::codec::{Codec, MalformedData};
+use super::leadership::vote_hold::VoteHold;
 use super::lineage::LineageStore;
 use super::messages::{AppendResponse, Candidacy};
 use super::proposal::{Types, Vote, Voter};
 use super::state_machine::Snapshot;
-use super::vote_hold::VoteHold;
 
 /// The base timeout for appending entries.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
+use engine::commit_rule::{CommitRule, Stored};
 use engine::fetch_session::PartitionFetch;
 use engine::metadata::is_internal;
-use engine::replication::commit::{CommitRule, Stored};
 use engine::replication::follower;
 use engine::replication::replica::{Event, TruncationKind};
 use engine::{LeaderEpoch, Now};

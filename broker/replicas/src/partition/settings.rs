@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::commit_rule::CommitRule;
 use engine::log::LogConfig;
 use engine::metadata::is_internal;
-use engine::replication::commit::CommitRule;
 use engine::tier::ManifestPointer;
 use engine::{BrokerId, TopicPartition};
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::ids::PartitionId;
+use engine::commit_rule::Stored;
 use engine::disk::Load;
 use engine::log::durable::SyncPoint;
-use engine::replication::commit::Stored;
 use storage::SyncJob;
 use tokio::sync::Notify;
 

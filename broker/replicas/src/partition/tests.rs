@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use broker_base::ids::PartitionId;
 use bytes::{Bytes, BytesMut};
+use engine::commit_rule::CommitRule;
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::metadata::Partition as PartitionMetadata;
-use engine::replication::commit::CommitRule;
 use engine::replication::replica::TruncationKind;
 use engine::tier::{ManifestPointer, ObjectId};
 use engine::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_base::ids::PartitionId;
 use broker_base::metadata::State;
 use engine::TopicPartition;
-use engine::replication::commit::Stored;
+use engine::commit_rule::Stored;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;

@@ -45,7 +45,8 @@ const APIS_WITHOUT_AN_ACTOR: &str = "\
     RemoveRaftVoter UpdateRaftVoter InitializeShareGroupState WriteShareGroupState \
     DeleteShareGroupState StreamsGroupHeartbeat StreamsGroupTopologyDescriptionUpdate \
     UnregisterController QuorumMessage RestartCheck DisruptionLease DrainBroker CordonBroker \
-    ForgetBroker ValidateConfig WatchMetadata BalanceCluster CommitTier TendTier PrepareHandover";
+    ForgetBroker ValidateConfig WatchMetadata BalanceCluster CommitTier TendTier PrepareHandover \
+    ReportSyncs";
 
 #[test]
 fn every_action_of_the_console_is_listed() {

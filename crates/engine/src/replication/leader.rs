@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::commit::{CommitRule, Stored};
 use super::replica_selector::ReplicaView;
+use crate::commit_rule::{CommitRule, Stored};
 use crate::metadata::Partition;
 use crate::{BrokerId, LeaderEpoch, Now, Offset};
 

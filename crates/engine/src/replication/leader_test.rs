@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{FollowerFetch, IsrProposal, LeaderStart, LeaderState};
+use crate::commit_rule::{CommitRule, Stored};
 use crate::metadata::Partition;
-use crate::replication::commit::{CommitRule, Stored};
 use crate::{BrokerId, LeaderEpoch, Now, Offset};
 
 const MAX_LAG: Duration = Duration::from_secs(10);

@@ -12,7 +12,6 @@
 //! The log, the network and client requests are the broker's responsibility.
 //! `docs/internals/replication.md` explains the rules and why they are safe.
 
-pub mod commit;
 pub mod follower;
 pub mod held_back;
 pub mod leader;

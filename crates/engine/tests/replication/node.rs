@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use engine::commit_rule::{CommitRule, Stored};
 use engine::log::{Epochs, LogState};
 use engine::metadata::{Image, LogReport, LogSummary, Partition};
-use engine::replication::commit::{CommitRule, Stored};
 use engine::replication::follower::{FollowerAction, FollowerState, PartitionResponse};
 use engine::replication::leader::{FollowerFetch, IsrProposal, LeaderStart, LeaderState};
 use engine::{BrokerId, LeaderEpoch, Now, Offset};

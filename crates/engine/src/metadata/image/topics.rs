@@ -7,11 +7,11 @@ use config::{Durability, TopicConfig};
 use imbl::ordmap::DiffItem;
 
 use super::{Image, MirrorLink, NameHistory, Partition};
+use crate::commit_rule::CommitRule;
 use crate::ids::TopicId;
 use crate::metadata::internal::is_internal;
 use crate::metadata::names::metric_name;
 use crate::metadata::record::Resource;
-use crate::replication::commit::CommitRule;
 use crate::tier::ManifestPointer;
 
 /// How many purged topics are remembered for brokers that were down at the time.

@@ -1,5 +1,7 @@
 //! Tracks the active controller, as far as this node knows.
 
+pub(super) mod vote_hold;
+
 use std::collections::BTreeSet;
 
 use std::time::Duration;

@@ -20,22 +20,22 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(5);
 /// The error of a pre-vote during the hold.
 #[derive(Debug, thiserror::Error)]
 #[error("this node has just voted, and that election may still be waiting for a disk")]
-pub(super) struct ElectionUnderWay;
+pub(in crate::quorum) struct ElectionUnderWay;
 
 /// The time until which this node takes part in no new election. Clones share it.
 #[derive(Clone)]
-pub(super) struct VoteHold {
+pub(in crate::quorum) struct VoteHold {
     world: World,
     until: Rc<Cell<Duration>>,
 }
 
 impl VoteHold {
-    pub(super) fn new(world: &World) -> Self {
+    pub(in crate::quorum) fn new(world: &World) -> Self {
         Self { world: world.clone(), until: Rc::default() }
     }
 
     /// Runs the write of a vote, and then begins the hold.
-    pub(super) async fn after<T>(&self, write: impl Future<Output = T>) -> T {
+    pub(in crate::quorum) async fn after<T>(&self, write: impl Future<Output = T>) -> T {
         let began_at = self.world.clock.tick();
         let result = write.await;
         let now = self.world.clock.tick();
@@ -46,11 +46,11 @@ impl VoteHold {
     }
 
     /// Ends the hold, because the election is over: this node is the active controller, or gets its heartbeats.
-    pub(super) fn release(&self) {
+    pub(in crate::quorum) fn release(&self) {
         self.until.set(Duration::ZERO);
     }
 
-    pub(super) fn check(&self) -> Result<(), ElectionUnderWay> {
+    pub(in crate::quorum) fn check(&self) -> Result<(), ElectionUnderWay> {
         if self.world.clock.tick() < self.until.get() { Err(ElectionUnderWay) } else { Ok(()) }
     }
 }

@@ -35,7 +35,7 @@ impl CommitRule {
     }
 
     /// Returns the offset below which the leader and its in-sync followers satisfy the rule.
-    pub(super) fn committed(
+    pub(crate) fn committed(
         self,
         leader: Stored,
         followers: impl Iterator<Item = Stored>,
