@@ -2453,9 +2453,8 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               durability:
                 description: |-
-                  When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
-                  have it in memory. `Fsync`: after they have also flushed it to
-                  disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
+                  When a write is acknowledged (`klamm.durability`). `Fsync`, the default: once it survives a
+                  power loss of all machines. `Replicated`: once the in-sync replicas have it in memory.
                 enum:
                 - Replicated
                 - Fsync

@@ -120,6 +120,9 @@ fn record_with_corrupt_leader_epoch_is_truncated_for_refetch() {
     let mut settings = partition.settings.clone();
     settings.partition_state.leader_epoch = LeaderEpoch(1);
     settings.partition_state.isr = vec![BrokerId(1)];
+    partition.configure(settings.clone());
+    assert!(!partition.plan_corruption_truncation(), "an election may use it as the second log");
+    settings.is_log_counted_on = false;
     partition.configure(settings);
     assert!(partition.plan_corruption_truncation());
     let job = start_truncation(&mut partition).expect("it is planned");

@@ -7,7 +7,7 @@ use crate::harness::{TestClient, text, versions, with_broker};
 
 const NAME: &str = "klamm.metadata.version";
 const LOWEST_LEVEL: i16 = 12;
-const LATEST_LEVEL: i16 = 12;
+const LATEST_LEVEL: i16 = 13;
 const UPGRADE: i8 = 1;
 const SAFE: i8 = 2;
 const UNSAFE: i8 = 3;
@@ -76,7 +76,7 @@ fn invalid_updates_are_rejected_with_a_message() {
         for version in 1..=2 {
             for (updates, expected_text) in [
                 (vec![feature_update(NAME, 1, UPGRADE)], "cannot be lowered"),
-                (vec![feature_update(NAME, LATEST_LEVEL + 1, UPGRADE)], "supports levels 12 to 12"),
+                (vec![feature_update(NAME, LATEST_LEVEL + 1, UPGRADE)], "supports levels 12 to 13"),
                 (vec![feature_update("share.version", 0, UNSAFE)], "cannot be lowered"),
                 (vec![feature_update(NAME, 1, 7)], "unknown upgrade type 7"),
                 (
