@@ -240,6 +240,7 @@ impl KafkaCode for UpdateFeaturesError {
             FeatureProblem::Unknown
             | FeatureProblem::Downgrade(_)
             | FeatureProblem::Controller(_)
+            | FeatureProblem::Leaderless(_)
             | FeatureProblem::Broker { .. } => ErrorCode::InvalidUpdateVersion,
         }
     }

@@ -57,7 +57,7 @@ pub fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> PreviousBrokerEpoch
     }
     tracing::warn!(
         "unclean shutdown: the host crashed, so the latest writes may be missing from this disk. \
-         They will be fetched from other replicas, but may be lost if all replicas crashed"
+         Acknowledged records are recovered, except with `replicated` durability or acks below all"
     );
     PreviousBrokerEpoch::NONE
 }

@@ -3,7 +3,9 @@
 use std::ops::RangeInclusive;
 
 use super::decision::Decision;
-use super::features::{FEATURES, Feature, SupportedFeature, supports_level};
+use super::features::{
+    FEATURES, Feature, METADATA_VERSION, SYNC_BY_DEFAULT, SupportedFeature, supports_level,
+};
 use super::image::Image;
 use super::record::Record;
 use crate::ids::BrokerId;
@@ -50,6 +52,12 @@ pub enum FeatureProblem {
         /// The broker's supported range, if it supports the feature at all.
         supported: Option<SupportedFeature>,
     },
+    /// Its replicas would be trusted to have synced what they acknowledged without a sync.
+    #[error(
+        "partition {0} has no leader, and must recover under the rules that it was written with; \
+         hint: start its brokers, or see `klamm doctor`, then finalize again"
+    )]
+    Leaderless(String),
 }
 
 fn levels(supported: Option<&SupportedFeature>) -> String {
@@ -111,7 +119,20 @@ fn update_feature(
         let supported = broker.supported(name).cloned();
         return Err(FeatureProblem::Broker { id, supported });
     }
+    let changes_durability =
+        name == METADATA_VERSION && current < SYNC_BY_DEFAULT && *level >= SYNC_BY_DEFAULT;
+    if changes_durability && let Some(partition) = find_leaderless(image) {
+        return Err(FeatureProblem::Leaderless(partition));
+    }
     Ok(Some(Record::Feature { name: feature.name.into(), level: *level }))
+}
+
+/// Returns the name of a partition that has no leader.
+fn find_leaderless(image: &Image) -> Option<String> {
+    image.topics().find_map(|topic| {
+        let index = topic.partitions.iter().position(|it| it.leader.is_none())?;
+        Some(format!("{}-{index}", topic.name))
+    })
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use super::record::Record;
 pub const METADATA_VERSION: &str = "klamm.metadata.version";
 
 /// The level of [`METADATA_VERSION`] from which [`Image::syncs_by_default`] holds.
-const SYNC_BY_DEFAULT: i16 = 13;
+pub(super) const SYNC_BY_DEFAULT: i16 = 13;
 
 /// A feature that this build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]

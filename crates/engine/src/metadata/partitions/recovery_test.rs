@@ -8,8 +8,8 @@ use crate::ids::{BrokerId, LeaderEpoch};
 use crate::log::Epochs;
 use crate::metadata::invariants_test::{Cluster, parse_partition, registration};
 use crate::metadata::{
-    Decision, Image, METADATA_VERSION, Partition, PartitionChangeCounts, Reassignment, Record,
-    Registration, ReplicaDisks,
+    Decision, FeatureProblem, FeatureUpdate, Image, METADATA_VERSION, Partition,
+    PartitionChangeCounts, Reassignment, Record, Registration, ReplicaDisks, update_features,
 };
 
 /// Builds a log summary from `(leader epoch, start offset)` entries and a log end offset.
@@ -205,6 +205,24 @@ fn until_the_upgrade_is_finalized_the_last_isr_member_leads_and_no_disk_is_liste
         _ => true,
     };
     assert!(cluster.log.iter().all(is_readable_by_0_4));
+}
+
+#[test]
+fn the_upgrade_is_not_finalized_while_a_partition_waits_for_recovery() {
+    let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
+    let level = Record::Feature { name: METADATA_VERSION.into(), level: 12 };
+    cluster.run(|_| Decision { records: vec![level], reply: () });
+    cluster.set_partition("1/1,2,3/1,2,3");
+    let finalize = |cluster: &Cluster| {
+        let update =
+            FeatureUpdate { name: METADATA_VERSION.into(), level: 13, is_downgrade: false };
+        update_features(&cluster.image, &[update], true).reply.map_err(|error| error.reason)
+    };
+    assert_eq!(finalize(&cluster), Ok(()));
+    for id in 1..=3 {
+        cluster.run(|c| c.brokers().register_broker(registration(id, 2))).unwrap();
+    }
+    assert_eq!(finalize(&cluster), Err(FeatureProblem::Leaderless("t-0".to_owned())));
 }
 
 #[test]

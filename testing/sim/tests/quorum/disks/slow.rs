@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use client::{Producer, ProducerOptions, ProducerRecord};
+use client::admin::ConfigResource;
+use client::{Admin, Producer, ProducerOptions, ProducerRecord};
 use world::simulated::PoolLatency;
 
 use crate::cluster::{Cluster, NODES, run, run_with};
@@ -59,6 +60,26 @@ fn a_follower_reports_its_sync_without_waiting_for_its_next_fetch() {
     });
 }
 
+#[test]
+fn followers_whose_default_is_replicated_report_their_periodic_flush() {
+    run(7102, async |cluster| {
+        let via = cluster.wait_until_ready().await;
+        let admin = Admin::new(cluster.clients());
+        let replicated = [("klamm.durability".to_owned(), Some("replicated".to_owned()))].into();
+        for follower in [2, 3] {
+            let broker = ConfigResource::Broker(Some(follower));
+            admin.alter_configs(&broker, &replicated, false).await.expect("it is set");
+        }
+        create_on(cluster, via, TOPIC, &NODES).await;
+        wait_for_isr(cluster, via, TOPIC, 3).await;
+        let producer = Producer::new(cluster.clients(), ProducerOptions::default());
+        for _ in 0..5 {
+            let time = time_write(cluster, &producer).await;
+            assert!(time < Duration::from_secs(3), "{time:?}");
+        }
+    });
+}
+
 /// A simulated job stands for all of its syncs, and storing a vote takes two.
 #[test]
 fn a_cluster_on_slow_disks_forms_takes_writes_and_fails_over() {
@@ -69,7 +90,7 @@ fn a_cluster_on_slow_disks_forms_takes_writes_and_fails_over() {
             NODES.into_iter().for_each(|id| set_sync_time(cluster, id, job_time));
             let serves = |it: &Cluster| NODES.iter().all(|id| it.is_serving(*id));
             cluster.wait_until(patience, "all brokers serve", serves).await;
-            let admin = client::Admin::new(cluster.clients());
+            let admin = Admin::new(cluster.clients());
             let topic = client::admin::NewTopic {
                 name: TOPIC.to_owned(),
                 partitions: Some(1),
