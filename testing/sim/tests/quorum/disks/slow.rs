@@ -20,7 +20,7 @@ fn set_sync_time(cluster: &Cluster, id: i32, time: Duration) {
 async fn time_write(cluster: &Cluster, producer: &Producer) -> Duration {
     let started_at = cluster.simulation.elapsed();
     let record = ProducerRecord { topic: TOPIC.to_owned(), ..Default::default() };
-    producer.send(record).await.unwrap().wait().await.unwrap();
+    producer.send(record).await.expect("it is queued").wait().await.expect("it is acknowledged");
     cluster.simulation.elapsed().saturating_sub(started_at)
 }
 
