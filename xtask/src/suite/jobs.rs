@@ -63,6 +63,8 @@ const SCHEDULED_TESTS: [&str; 4] = [
 
 /// End-to-end tests by a part of their name, longest first. All others count as busy and are queued after these.
 const LOADS: &[(&str, Load)] = &[
+    // Three unoptimized brokers, their simulated disks and several clients need two cores.
+    ("records_survive_power_loss", Load::Exclusive),
     ("while_brokers_are_killed", Load::Waiting),
     ("with_its_records_in_a_bucket", Load::Waiting),
     ("the_lag_in_time", Load::Waiting),
