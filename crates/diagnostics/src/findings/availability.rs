@@ -106,8 +106,8 @@ fn offline_finding(
             abbreviate(&names)
         ),
         format!(
-            "{advice}; if its disk is permanently lost, {} elects another replica and loses the \
-             records that only that disk had",
+            "{advice}; only if none of the missing disks can return, {} elects another replica \
+             and loses the records that only they had",
             suggested_command("topic elect-leaders", topic, "--unclean")
         ),
     ))
