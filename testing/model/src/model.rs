@@ -27,14 +27,12 @@ pub struct Replication {
 impl Replication {
     /// Creates the model for `scenario`, optionally with a mutant.
     pub fn new(scenario: Scenario, mutant: Option<Mutant>) -> Self {
-        let (durability, rule) = match scenario.durability {
-            Durability::Replicated => ("replicated", CommitRule::Written),
-            Durability::Fsync => ("fsync", CommitRule::SyncedByAllButOne),
+        let rule = match scenario.durability {
+            Durability::Replicated => CommitRule::Written,
+            Durability::Fsync => CommitRule::SyncedByAllButOne,
         };
-        let properties = Properties::from([
-            ("min.insync.replicas".to_owned(), MIN_ISR.to_string()),
-            ("klamm.durability".to_owned(), durability.to_owned()),
-        ]);
+        let properties =
+            Properties::from([("min.insync.replicas".to_owned(), MIN_ISR.to_string())]);
         let settings = Settings::resolve(properties).expect("the setting is valid");
         Self { scenario, mutant, settings, rule }
     }
@@ -223,7 +221,7 @@ impl Model for Replication {
             Arc::new(Node::new(id, view))
         });
         let nodes: Vec<_> = nodes.collect();
-        let metadata = Metadata::new(&nodes, &partition);
+        let metadata = Metadata::new(&nodes, &partition, self.scenario.durability);
         let (proposals, delayed_fetches, history) = (Vec::new(), Vec::new(), History::default());
         let mut state = State {
             metadata,

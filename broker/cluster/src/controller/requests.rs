@@ -58,7 +58,6 @@ impl ControllerRequest for BrokerRegistrationRequest {
             features: features.collect(),
             previous_epoch: self.previous_broker_epoch,
             is_older_copy: self.unknown.has(Tag::OlderCopy),
-            defaults_to_replicated: self.unknown.has(Tag::DefaultsToReplicated),
             predecessor: Predecessor::Gone,
             is_controller_only,
         };

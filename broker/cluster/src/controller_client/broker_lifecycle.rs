@@ -289,7 +289,7 @@ fn registration_request(
         port: listener.port,
         ..Default::default()
     });
-    let features = SupportedFeature::for_this_build();
+    let features = SupportedFeature::for_broker(&lifecycle.node.state().settings);
     let features = features.iter().map(|feature| registration::Feature {
         name: Str::from(&*feature.name),
         min_supported_version: feature.min,
@@ -299,10 +299,6 @@ fn registration_request(
     let mut unknown = TaggedFields::EMPTY;
     if info.is_older_copy {
         unknown.add(Tag::OlderCopy, Bytes::new());
-    }
-    let defaults = lifecycle.node.state().settings.topic_lenient(&config::Properties::new());
-    if defaults.durability == Some(config::Durability::Replicated) {
-        unknown.add(Tag::DefaultsToReplicated, Bytes::new());
     }
     BrokerRegistrationRequest {
         broker_id: lifecycle.node.id.0,

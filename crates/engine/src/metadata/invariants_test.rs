@@ -287,7 +287,6 @@ pub(super) fn registration(id: i32, process_id: u8) -> Registration {
         features: SupportedFeature::for_this_build(),
         previous_epoch: -1,
         is_older_copy: false,
-        defaults_to_replicated: false,
         predecessor: Predecessor::Gone,
         is_controller_only: false,
     }

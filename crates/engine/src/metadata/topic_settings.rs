@@ -8,8 +8,6 @@ use wire::ownership::{Object, ObjectKind};
 use super::image::{Image, Partition, Topic};
 use super::record::Resource;
 
-pub(super) const DURABILITY: &str = "klamm.durability";
-
 /// Whether `next` removes some record sooner than `current` does.
 pub(super) fn removes_sooner(current: &TopicConfig, next: &TopicConfig) -> bool {
     let limits = |it: &TopicConfig| {
@@ -75,11 +73,6 @@ impl<'a> TopicSettings<'a> {
     /// Whether a partition's records are committed only once they are synced.
     pub(super) fn is_fsync(&self, topic: &Topic, partition: &Partition) -> bool {
         topic.commit_rule(self.image, &self.of(topic), partition).is_fsync()
-    }
-
-    /// Whether a topic has its own durability, so that no broker's default matters.
-    pub(super) fn sets_durability(&self, topic: &Topic) -> bool {
-        self.image.config(&Resource::Topic(topic.name.clone())).contains_key(DURABILITY)
     }
 
     /// Returns a topic's `min.insync.replicas`.

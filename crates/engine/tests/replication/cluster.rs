@@ -460,7 +460,6 @@ impl Cluster {
                 node.disk.previous_broker_epoch
             },
             is_older_copy: false,
-            defaults_to_replicated: false,
             predecessor: Predecessor::Gone,
             is_controller_only: false,
         };

@@ -43,8 +43,6 @@ tags! {
 
     /// Empty. The broker's new directory ID is that of an older copy of its disk (ADR 0053).
     OlderCopy = 10_000 in BrokerRegistrationRequest;
-    /// Empty. The broker's settings make `replicated` the default durability (ADR 0059).
-    DefaultsToReplicated = 10_001 in BrokerRegistrationRequest;
     /// Empty. The broker's disk is nearly full, so it asks for no new partitions.
     NearlyFull = 10_010 in BrokerHeartbeatRequest;
     /// The controller's `broker.session.timeout.ms`, in 32 bits.

@@ -24,8 +24,8 @@ use super::decision::Decision;
 use super::features::{SupportedFeature, bootstrap_records, supports_level};
 use super::image::{Broker, Drain, Image, UnknownBroker, broker_loads};
 use super::partitions::{ReplicationControl, is_live};
-use super::record::{Record, Resource};
-use super::topic_settings::{DURABILITY, TopicSettings};
+use super::record::Record;
+use super::topic_settings::TopicSettings;
 
 /// The number of producer IDs allocated to a broker at once.
 const PRODUCER_IDS_PER_BLOCK: i64 = 1000;
@@ -49,8 +49,6 @@ pub struct Registration {
     pub previous_epoch: i64,
     /// Whether an older copy of the broker's disk, such as a snapshot, has taken the disk's place.
     pub is_older_copy: bool,
-    /// Whether the broker's own settings make `replicated` the default durability. The controller's may differ.
-    pub defaults_to_replicated: bool,
     /// What the controller knows about the process that registered before.
     pub predecessor: Predecessor,
     /// Whether the node is a dedicated controller.
@@ -239,9 +237,6 @@ impl<'a> ClusterControl<'a> {
             cordoned: existing.is_some_and(|existing| existing.cordoned),
             is_controller_only,
         };
-        let own_settings = self.image.config(&Resource::Broker(id));
-        let defaults_to_replicated = registration.defaults_to_replicated
-            || own_settings.get(DURABILITY).is_some_and(|it| it == "replicated");
         // An unregistered broker whose disk shows that its logs are complete needs no recovery.
         let is_verified_by_disk = existing.is_none() && has_same_disk;
         let record = Record::RegisterBroker { id, broker };
@@ -253,8 +248,7 @@ impl<'a> ClusterControl<'a> {
                     change.remove_from_isr(id)
                 } else if !is_verified_by_disk {
                     let is_fsync = partition.replicas.contains(&id)
-                        && self.topic_settings.is_fsync(topic, partition)
-                        && (!defaults_to_replicated || self.topic_settings.sets_durability(topic));
+                        && self.topic_settings.is_fsync(topic, partition);
                     let change = change.restart_unverified(id, has_same_disk, is_fsync);
                     if registration.is_older_copy {
                         change.recover_from_best_log(id)

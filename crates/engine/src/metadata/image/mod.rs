@@ -7,6 +7,7 @@
 mod brokers;
 mod configs;
 mod disks;
+mod durability;
 mod health;
 mod maintenance;
 mod memory;
@@ -19,6 +20,7 @@ mod topics;
 
 pub use brokers::{Broker, BrokerLoad, UnknownBroker, broker_loads};
 pub use disks::ReplicaDisks;
+pub use durability::REPLICATED_DEFAULT;
 pub use health::Degradation;
 pub use maintenance::{Drain, Lease};
 pub use mirror_history::{

@@ -10,6 +10,7 @@ use crate::cluster::{Cluster, NODES, run, run_with};
 use crate::topics::{create_on, wait_for_isr};
 
 const TOPIC: &str = "orders";
+const SYNC_TIME: Duration = Duration::from_millis(100);
 
 fn set_sync_time(cluster: &Cluster, id: i32, time: Duration) {
     let latency = PoolLatency { flush: time..time + time / 10, ..PoolLatency::default() };
@@ -44,7 +45,6 @@ fn one_slow_disk_of_three_delays_no_acknowledgement() {
 
 #[test]
 fn a_follower_reports_its_sync_without_waiting_for_its_next_fetch() {
-    const SYNC_TIME: Duration = Duration::from_millis(100);
     run(7101, async |cluster| {
         let via = cluster.wait_until_ready().await;
         create_on(cluster, via, TOPIC, &NODES).await;
@@ -61,7 +61,7 @@ fn a_follower_reports_its_sync_without_waiting_for_its_next_fetch() {
 }
 
 #[test]
-fn followers_whose_default_is_replicated_report_their_periodic_flush() {
+fn followers_sync_at_once_unless_all_brokers_default_to_replicated() {
     run(7102, async |cluster| {
         let via = cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
@@ -73,10 +73,17 @@ fn followers_whose_default_is_replicated_report_their_periodic_flush() {
         create_on(cluster, via, TOPIC, &NODES).await;
         wait_for_isr(cluster, via, TOPIC, 3).await;
         let producer = Producer::new(cluster.clients(), ProducerOptions::default());
+        time_write(cluster, &producer).await;
+        NODES.into_iter().for_each(|id| set_sync_time(cluster, id, SYNC_TIME));
         for _ in 0..5 {
             let time = time_write(cluster, &producer).await;
-            assert!(time < Duration::from_secs(3), "{time:?}");
+            assert!((SYNC_TIME..2 * SYNC_TIME).contains(&time), "{time:?}");
         }
+        let leader = ConfigResource::Broker(Some(1));
+        admin.alter_configs(&leader, &replicated, false).await.expect("it is set");
+        cluster.simulation.sleep(Duration::from_secs(2)).await;
+        let time = time_write(cluster, &producer).await;
+        assert!(time < SYNC_TIME, "{time:?}");
     });
 }
 
