@@ -21,8 +21,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// A leader that has not responded for this long is replaced as if it had failed.
 const UNRESPONSIVE_WAIT: Duration = Duration::from_secs(5);
-/// A leader that closes this many connections in a row runs a version without PrepareHandover.
-const DISCONNECTS_MAX: u32 = 2;
 /// How long a caller waits for its handovers. They continue afterwards.
 const CALLER_WAIT: Duration = Duration::from_secs(4);
 /// The maximum number of elections in one decision.
@@ -82,7 +80,6 @@ async fn hand_over(active: &ActiveController, local: &impl LocalLeaders, leader:
     let clock = &active.node.world.clock;
     let connections = PeerConnections::new(&active.node);
     let mut failing_since = None;
-    let mut disconnects = 0;
     while active.node.leadership().leader == Some(active.node.id) {
         let mut attempts = pending.attempts(leader, &active.node.state().image);
         if attempts.is_empty() {
@@ -92,13 +89,12 @@ async fn hand_over(active: &ActiveController, local: &impl LocalLeaders, leader:
         let sent_at = clock.tick();
         let confirmed = match prepare(active, local, &connections, leader, &attempts).await {
             Ok(confirmed) => {
-                (failing_since, disconnects) = (None, 0);
+                failing_since = None;
                 confirmed
             }
             Err(error) => {
-                disconnects += u32::from(matches!(error, PrepareError::Closed));
                 let deadline = *failing_since.get_or_insert(sent_at) + UNRESPONSIVE_WAIT;
-                if disconnects < DISCONNECTS_MAX && clock.tick() < deadline {
+                if clock.tick() < deadline {
                     clock.sleep(RETRY_BACKOFF).await;
                     continue;
                 }
@@ -128,8 +124,6 @@ async fn hand_over(active: &ActiveController, local: &impl LocalLeaders, leader:
 /// Why a leader has not said which successors are ready.
 #[derive(Debug, thiserror::Error)]
 enum PrepareError {
-    #[error("it closed the connection, as older versions do")]
-    Closed,
     #[error("it did not respond")]
     TimedOut,
     #[error("it responded with error code {0}")]
@@ -160,12 +154,7 @@ async fn prepare(
             return Ok(local.prepare_handover(&request, clock).await);
         }
         let key = ConnectionKey::new(leader, Purpose::Controller);
-        // A failure to connect says nothing about the leader's version.
-        connections.get(key).await?;
-        connections.send(key, &request, REQUEST_TIMEOUT).await.map_err(|error| match error {
-            PeerError::Client(client::Error::Disconnected { .. }) => PrepareError::Closed,
-            error => error.into(),
-        })
+        connections.send(key, &request, REQUEST_TIMEOUT).await
     };
     let response =
         clock.timeout(2 * REQUEST_TIMEOUT, exchange).await.ok_or(PrepareError::TimedOut)??;
