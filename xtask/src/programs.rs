@@ -23,13 +23,8 @@ impl ProgramArgs {
 
 /// Runs a subcommand of `bench` that starts its own brokers, from a release build or `KLAMM_BIN`.
 pub(crate) fn run_benchmark(root: &Path, name: &str, args: &ProgramArgs) -> Result<()> {
-    let given = std::env::var_os("KLAMM_BIN").map(PathBuf::from);
-    let mut build = vec!["build", "--release", "--package=bench"];
-    build.extend(given.is_none().then_some("--package=klamm"));
-    crate::suite::command(root, "cargo", &build)?;
-    let programs = target_dir(root).join("release");
-    let bench = programs.join("bench");
-    let klamm = given.unwrap_or_else(|| programs.join("klamm"));
+    let bench = build_for_release(root, "bench")?;
+    let klamm = optimized_klamm(root)?;
     let bench = bench.to_str().context("the target directory's path is not UTF-8")?;
     let mut arguments = vec![name, "--klamm", klamm.to_str().context("the path is not UTF-8")?];
     arguments.extend(args.arguments.iter().map(String::as_str));
@@ -41,15 +36,25 @@ pub(crate) fn run_check(root: &Path, program: &str, args: &ProgramArgs) -> Resul
     if args.is_info_only() {
         return run_unoptimized_check(root, program, args);
     }
-    let klamm = match std::env::var_os("KLAMM_BIN") {
-        Some(klamm) => klamm.into(),
-        None => {
-            crate::suite::command(root, "cargo", &["build", "--release", "-p", "klamm"])?;
-            target_dir(root).join("release/klamm")
-        }
-    };
+    let klamm = optimized_klamm(root)?;
     crate::suite::command(root, "cargo", &["build", "--profile=checked", "-p", "e2e"])?;
     run_built_check(root, "checked/e2e", &klamm, program, args)
+}
+
+/// Returns the binary that `KLAMM_BIN` names, or builds one.
+fn optimized_klamm(root: &Path) -> Result<PathBuf> {
+    match std::env::var_os("KLAMM_BIN") {
+        Some(klamm) => Ok(klamm.into()),
+        None => build_for_release(root, "klamm"),
+    }
+}
+
+/// Builds `klamm` or `bench`. Selecting both packages gives their dependencies the same features, so that they are
+/// compiled once.
+fn build_for_release(root: &Path, binary: &str) -> Result<PathBuf> {
+    let build = ["build", "--release", "--package=klamm", "--package=bench", "--bin", binary];
+    crate::suite::command(root, "cargo", &build)?;
+    Ok(target_dir(root).join("release").join(binary))
 }
 
 /// Like [`run_check`], with the build of the tests.
