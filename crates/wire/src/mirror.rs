@@ -130,6 +130,8 @@ named_enum! {
         NotAccepted,
         /// A setting that guards or bounds the source's topic is weaker on this cluster.
         WeakerSettings,
+        /// A setting that was chosen on this cluster would change what a topic accepts, or what a group does.
+        ConflictingSettings,
     }
 }
 
@@ -164,6 +166,7 @@ impl ProblemReason {
                     | Self::PartlyVisible
                     | Self::ShorterRetention
                     | Self::WeakerSettings
+                    | Self::ConflictingSettings
                     | Self::LocalSettings
                     | Self::LocalAcls
                     | Self::ConsumersOnSource

@@ -70,6 +70,17 @@ fn verify_prints_the_brokers_verdict_unless_it_is_skipped() -> Result<()> {
 }
 
 #[test]
+fn verify_fails_on_a_local_setting_only_if_it_accepts_less() -> Result<()> {
+    let (_source, copy) = start()?;
+    copy.run_klamm("topic alter orders -c max.message.bytes=1000")?;
+    wait_for(&copy, "mirror status m", "ConflictingSettings")?;
+    assert_prints(&copy, "mirror verify m", &["exit code 1", "max.message.bytes is 1000 here"]);
+    copy.run_klamm("topic alter orders -c max.message.bytes=9000000")?;
+    assert_prints(&copy, "mirror verify m", &["exit code 0"]);
+    Ok(())
+}
+
+#[test]
 fn verify_fails_on_what_a_paused_mirror_has_not_compared() -> Result<()> {
     let (source, copy) = start()?;
     copy.run_klamm("mirror pause m")?;

@@ -6,6 +6,7 @@ use client::Admin;
 use client::admin::mirrors::{
     DescribedMirror, MirrorChange, MirrorOperation, MirrorSpec, MirrorState,
 };
+use engine::metadata::outdated_features;
 use engine::mirror::Selection;
 
 use super::promote::{Conditions, cut_over, report};
@@ -48,7 +49,7 @@ pub(super) async fn reverse(args: &ReverseArgs, session: &Session) -> Result<(),
     let mirror = describe(&admin, name, true).await?;
     if let Some(owner) = mirror.owner.as_deref() {
         return Err(Failure::new(format!("{owner} manages mirror {name}")).hint(
-            "set its state to CutOver and wait, delete it, and apply a Mirror with adoptExisting to the other Cluster",
+            "set its state to CutOver and wait, delete it, and apply a Mirror with `existing: Adopt` to the other Cluster",
         ));
     }
     let spec = definition_of(&mirror)?;
@@ -63,6 +64,11 @@ pub(super) async fn reverse(args: &ReverseArgs, session: &Session) -> Result<(),
     if !source.is_klamm().await.map_err(source_failure)? {
         return Err(Failure::new("the source is not Klamm")
             .hint("use `klamm mirror cutover` to move without a way back"));
+    }
+    let levels = source.finalized_levels().await.map_err(source_failure)?;
+    if outdated_features(|name| levels.get(name).copied()).next().is_some() {
+        return Err(Failure::new("the source has not finalized release 0.4.0 or a later one")
+            .hint("upgrade it, and run `klamm cluster finalize` there"));
     }
     warn_of_new_topics(&admin, &source, &reversed).await?;
     // A paused mirror changes nothing, and shows that the source accepts the definition.

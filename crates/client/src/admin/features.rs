@@ -58,8 +58,13 @@ impl Admin {
 
     /// Whether the cluster is Klamm, and not Kafka. Unlike [`Self::features`], this works on every listener.
     pub async fn is_klamm(&self) -> Result<bool, Error> {
+        Ok(self.finalized_levels().await?.contains_key("klamm.metadata.version"))
+    }
+
+    /// Returns the finalized level of each feature. This works on every listener.
+    pub async fn finalized_levels(&self) -> Result<BTreeMap<String, i16>, Error> {
         let features = self.api_versions().await?.finalized_features;
-        Ok(features.iter().any(|it| it.name == "klamm.metadata.version"))
+        Ok(features.iter().map(|it| (it.name.to_string(), it.max_version_level)).collect())
     }
 
     async fn api_versions(&self) -> Result<ApiVersionsResponse, Error> {

@@ -31,6 +31,11 @@ fn problems(mirror: &MirrorFacts) -> impl Iterator<Item = Finding> {
                     "mirror-shorter-retention",
                     "remove the topic's own setting, unless it is intended",
                 ),
+                Some(ProblemReason::ConflictingSettings) => (
+                    Urgency::Sometime,
+                    "mirror-conflicting-settings",
+                    "remove this cluster's own setting, unless it is intended",
+                ),
                 Some(ProblemReason::WeakerSettings) => {
                     (Urgency::Sometime, "mirror-weaker-settings", "set them here too")
                 }

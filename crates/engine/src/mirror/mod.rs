@@ -27,7 +27,7 @@ pub use recount::{RecordCount, Recount};
 pub(crate) use selection::{ANYONE, allows_producing};
 pub use selection::{NameKind, Selection, check_spec, is_repartition_topic};
 pub use settings::{
-    COPIED_SETTINGS, SourceCompaction, copied_settings, is_same_value, unread_settings,
-    weaker_settings,
+    COPIED_SETTINGS, SourceCompaction, accepts_less, copied_settings, is_same_value,
+    unread_settings, weaker_settings,
 };
 pub use verdict::{CutOverScope, Verdict, decide_cut_over};

@@ -155,6 +155,22 @@ pub fn weaker_settings(source: &Properties, here: &TopicConfig, replicas: usize)
     weaker
 }
 
+/// Whether a topic with the value `here` refuses or changes writes that one with `there` stores as they are.
+pub fn accepts_less(key: &str, here: &str, there: &str) -> bool {
+    match key {
+        "max.message.bytes"
+        | "message.timestamp.after.max.ms"
+        | "message.timestamp.before.max.ms" => {
+            matches!((here.parse::<i64>(), there.parse()), (Ok(here), Ok(there)) if here < there)
+        }
+        "message.timestamp.type" => here != there,
+        "errors.deadletterqueue.group.enable" => {
+            is_same_value(key, there, "true") && !is_same_value(key, here, "true")
+        }
+        _ => false,
+    }
+}
+
 /// Whether two texts are the same value of a topic setting.
 pub fn is_same_value(key: &str, one: &str, other: &str) -> bool {
     one == other
@@ -165,6 +181,21 @@ pub fn is_same_value(key: &str, one: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_lower_limit_or_another_meaning_accepts_less() {
+        for (key, here, there, expected) in [
+            ("max.message.bytes", "1000", "2000", true),
+            ("max.message.bytes", "10000", "2000", false),
+            ("message.timestamp.before.max.ms", "1000", UNLIMITED, true),
+            ("message.timestamp.type", "LogAppendTime", "CreateTime", true),
+            ("errors.deadletterqueue.group.enable", "false", "true", true),
+            ("errors.deadletterqueue.group.enable", "true", "false", false),
+            ("segment.ms", "1000", "2000", false),
+        ] {
+            assert_eq!(accepts_less(key, here, there), expected, "{key} {here} {there}");
+        }
+    }
 
     #[test]
     fn only_what_guards_or_bounds_the_source_more_is_weaker_here() {

@@ -136,6 +136,7 @@ fn kind_of(reason: ProblemReason) -> Option<Kind> {
     match reason {
         Reason::SettingsNotCopied
         | Reason::LocalSettings
+        | Reason::ConflictingSettings
         | Reason::ShorterRetention
         | Reason::WeakerSettings => Some(Kind::Settings),
         Reason::GroupsNotCopied | Reason::GroupMoves => Some(Kind::Groups),
@@ -151,7 +152,10 @@ fn is_difference(reason: ProblemReason) -> bool {
         // The comparison of the records counts these.
         Reason::PartitionStopped | Reason::LateWrites => false,
         // These are no fault of the mirror, but the clusters differ.
-        Reason::ShorterRetention | Reason::GroupMoves | Reason::LocalAcls => true,
+        Reason::ShorterRetention
+        | Reason::ConflictingSettings
+        | Reason::GroupMoves
+        | Reason::LocalAcls => true,
         _ => !reason.is_notice(),
     }
 }

@@ -215,7 +215,7 @@ impl<'a> MirrorGroups<'a> {
             return Ok(());
         }
         let cause = format!("this cluster keeps its own value of {}", plan.local.join(", "));
-        Err(Problem::new(ProblemReason::LocalSettings, cause))
+        Err(Problem::new(ProblemReason::ConflictingSettings, cause))
     }
 
     /// Whoever controls the source must gain nothing here that the mirror's author lacks.

@@ -82,16 +82,12 @@ pub struct AlterMirror {
 /// The reason a mirror was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
-    /// Maps to `RESOURCE_NOT_FOUND`.
     #[error("there is no mirror {0}")]
     NotFound(Arc<str>),
-    /// Maps to `DUPLICATE_RESOURCE`.
     #[error("mirror {0} already exists")]
     AlreadyExists(Arc<str>),
-    /// Maps to `INVALID_REQUEST`.
     #[error("{0}")]
     Invalid(String),
-    /// Maps to `POLICY_VIOLATION`.
     #[error("{0}")]
     Refused(String),
 }

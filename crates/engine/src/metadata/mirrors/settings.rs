@@ -15,7 +15,8 @@ use crate::metadata::ownership::SettingsGuard;
 use crate::metadata::record::{Record, Resource};
 use crate::metadata::topic_settings::TopicSettings;
 use crate::mirror::{
-    COPIED_SETTINGS, SourceCompaction, is_same_value, unread_settings, weaker_settings,
+    COPIED_SETTINGS, SourceCompaction, accepts_less, is_same_value, unread_settings,
+    weaker_settings,
 };
 
 fn problem(reason: ProblemReason, topic: &str, cause: impl ToReport) -> Problem {
@@ -36,6 +37,25 @@ fn with_keys(base: &Properties, changed: &Properties, keys: &[&str]) -> Properti
 
 fn changed_keys(before: &Properties, after: &Properties) -> Vec<&'static str> {
     COPIED_SETTINGS.into_iter().filter(|key| before.get(*key) != after.get(*key)).collect()
+}
+
+/// Returns the problem, if overrides that do not follow make the topic accept less than the source's.
+fn conflicting_settings(
+    topic: &Topic,
+    overrides: &Properties,
+    link: &MirrorLink,
+    wanted: &Properties,
+) -> Option<Problem> {
+    let mut differences = Vec::new();
+    for key in changed_keys(&link.settings, overrides) {
+        if let (Some(here), Some(there)) = (overrides.get(key), wanted.get(key))
+            && accepts_less(key, here.trim(), there)
+        {
+            differences.push(format!("{key} is {here} here and {there} in the source"));
+        }
+    }
+    (!differences.is_empty())
+        .then(|| problem(ProblemReason::ConflictingSettings, &topic.name, differences.join(", ")))
 }
 
 /// The topic's own setting says nothing of what the source's compaction removes.
@@ -98,6 +118,7 @@ impl<'a> MirrorSettings<'a> {
             self.shorter_retention(topic, &with_keys(&overrides, &settings, &changed), &wanted);
         link.history.had_own_retention |= shorter.is_some();
         problems.extend(shorter);
+        problems.extend(conflicting_settings(topic, &overrides, &link, &wanted));
         problems.extend(self.weaker_settings(topic, source));
         // A topic that was deleted here and copied again has lost the values that it had.
         for (key, value) in
