@@ -12,12 +12,12 @@ const DATA_DIR: &str = "/data/klamm";
 
 /// The failure, and its priority among those of other pods.
 pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailure) {
-    // The hint is on a line of its own.
-    let Some(error) = log.lines().rev().find_map(|line| line.strip_prefix(ERROR_PREFIX)) else {
+    let Some(report) = last_error(log) else {
         let last = log.lines().last().unwrap_or_default();
         return (3, BrokerFailure::Down(format!("{pod} is crash-looping: {last}").into()));
     };
 
+    let error = &report.message;
     // These are the C library's texts for error numbers.
     let hint = if error.contains("Permission denied") {
         Some(
@@ -33,20 +33,31 @@ pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailur
     };
     match hint {
         Some(hint) if error.contains(DATA_DIR) => {
-            (4, BrokerFailure::VolumeUnavailable(format!("{pod}: {error}; hint: {hint}")))
+            (4, BrokerFailure::VolumeUnavailable(hinted(error, hint).context(pod).to_string()))
         }
         _ if log.lines().any(|line| line == BrokerExit::Failed.log_line()) => {
-            (3, BrokerFailure::Down(format!("{pod} is crash-looping: {error}").into()))
+            (3, BrokerFailure::Down(report.context(format_args!("{pod} is crash-looping"))))
         }
-        _ => (4, BrokerFailure::InvalidConfig(format!("{pod}: {error}"))),
+        _ => (4, BrokerFailure::InvalidConfig(report.context(pod).to_string())),
     }
 }
 
 /// Returns the error with its hint, if the broker has stopped because its disk is a copy.
 pub(in crate::kubernetes) fn copied_disk(log: &str) -> Option<ErrorReport> {
-    let last = |prefix| log.lines().rev().find_map(|line| line.strip_prefix(prefix));
-    let hint = last("hint: ").filter(|hint| copied_volumes::is_about_a_copy(hint))?;
-    Some(hinted(last(ERROR_PREFIX)?, hint))
+    let report = last_error(log)?;
+    report.hint.as_deref().is_some_and(copied_volumes::is_about_a_copy).then_some(report)
+}
+
+/// Returns the last fatal error. Its hint follows on a line of its own.
+fn last_error(log: &str) -> Option<ErrorReport> {
+    let mut hint = None;
+    for line in log.lines().rev() {
+        if let Some(error) = line.strip_prefix(ERROR_PREFIX) {
+            return Some(hint.map_or_else(|| error.into(), |hint| hinted(error, hint)));
+        }
+        hint = line.strip_prefix("hint: ").or(hint);
+    }
+    None
 }
 
 #[cfg(test)]
@@ -58,6 +69,13 @@ mod tests {
         let log = "exit reason: Failed\nerror: older\nhint: run `a --from-snapshot`\n";
         assert_eq!(copied_disk(log).unwrap(), hinted("older", "run `a --from-snapshot`"));
         assert_eq!(copied_disk("error: corrupt\nhint: repair it\n"), None);
+    }
+
+    #[test]
+    fn a_refusal_to_start_keeps_its_steps() {
+        let log = "error: a rolling upgrade is impossible\nhint: stop all nodes\n";
+        let failure = format!("{:?}", classify("demo-0", log).1);
+        assert!(failure.contains("stop all nodes"), "{failure}");
     }
 
     #[test]
