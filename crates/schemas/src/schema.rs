@@ -74,6 +74,8 @@ impl Schema {
     }
 
     fn build(format: Format, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self> {
+        // Helm and HTTP clients embed a file's text as it is.
+        let text = text.trim_start_matches('\u{feff}');
         ensure!(!text.trim().is_empty(), "the schema is empty");
         check_size(text, dependencies)?;
         let (plan, descriptor, [text, canonical, normalized]) = match format {
