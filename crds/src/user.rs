@@ -286,7 +286,6 @@ reasons! {
         Syncing: "Changes are being applied.",
         ClusterNotFound: "The Cluster does not exist.",
         ClusterNotReady: "The Cluster's brokers are not responding, or are still being secured.",
-        UpgradeRequired: "Not reported: all supported brokers have Users.",
         NamespaceNotAllowed: "The Cluster does not accept Users from this namespace. Any earlier \
             access has been revoked.",
         GrantExceeded: "The User asks for more than the Cluster grants to its namespace. Only the \

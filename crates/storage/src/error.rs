@@ -55,7 +55,6 @@ pub enum AppendError {
 /// The reason a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// Maps to `OFFSET_OUT_OF_RANGE`.
     #[error("offset {offset} is not in the log, which holds {start}..{end}")]
     OutOfRange {
         /// The requested offset.
@@ -84,7 +83,6 @@ pub enum ReadError {
     /// Another program has deleted or shortened a file of the log. Maps to `CORRUPT_MESSAGE`.
     #[error("{0} was deleted or shortened by another program")]
     Missing(PathBuf),
-    /// Maps to `KAFKA_STORAGE_ERROR`.
     #[error("cannot read {path}: {source}")]
     Io {
         /// The file that could not be read.

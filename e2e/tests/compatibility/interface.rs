@@ -28,6 +28,7 @@ const ANNOUNCED_REMOVALS: &[&str] = &[
     "flag klamm cluster finalize --unsafe-downgrade",
     "flag kubectl-klamm cluster finalize --downgrade",
     "flag kubectl-klamm cluster finalize --unsafe-downgrade",
+    "resources User reasons UpgradeRequired",
 ];
 const JSON_COMMANDS: [&str; 28] = [
     "consume t -g g -e",

@@ -210,7 +210,7 @@ pub(super) fn ready_message(group: &ConsumerGroup, observed: &Observed) -> &'sta
         Some(_) if observed.positions.is_empty() && !starts_earliest(group) => {
             "the queue will skip the jobs that are sent before its first worker; hint: set spec.queue.topics"
         }
-        Some(queue) if queue.is_paused() => "the queue is suspended",
+        Some(queue) if queue.is_paused() => "the queue is paused",
         Some(_) | None => "",
     }
 }

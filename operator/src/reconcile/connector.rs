@@ -126,8 +126,8 @@ async fn run(
     let workers = workers_platform.workers(connect).await.unwrap_or_default();
     let cluster_key = cluster_key(&connect.spec.cluster_ref, &connect.metadata);
     let cluster = resources.cluster(&cluster_key);
-    let has_ready_worker = !workers.ready.is_empty();
-    let (Some(cluster), true) = (cluster, has_ready_worker) else {
+    let served_cluster = if workers.ready.is_empty() { None } else { cluster };
+    let Some(cluster) = served_cluster else {
         // A deletion needs a worker only if the Cluster may store this connector. It cannot if the workers
         // never ran. The connector's own status counts too, because its Connect may have been re-created.
         let has_run = status.type_.is_some()

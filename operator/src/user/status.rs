@@ -10,7 +10,6 @@ pub(crate) fn active_condition(reason: UserReason) -> &'static str {
         R::InSync => READY,
         R::Syncing | R::ClusterNotReady | R::StepFailed => RECONCILING,
         R::ClusterNotFound
-        | R::UpgradeRequired
         | R::NamespaceNotAllowed
         | R::GrantExceeded
         | R::ListenerNotFound

@@ -45,7 +45,7 @@ impl Supervisor {
             };
             let is_right_source = pass.is_ok();
             self.report_pass(Area::Topics, pass);
-            if let (Ok(source), true) = (source, is_right_source) {
+            if is_right_source && let Ok(source) = source {
                 Box::pin(self.sync_access(&source, &probes, &mut access)).await;
                 Box::pin(self.find_other_groups(&source)).await;
             }

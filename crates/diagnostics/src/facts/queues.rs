@@ -104,7 +104,7 @@ impl JobFacts {
                 problem: format!(
                     "the queue is paused, and jobs of {topic} wait while its retention goes on"
                 ),
-                remedy: "to resume, remove `spec.queue.suspended` or unset `klamm.share.paused`",
+                remedy: "to resume, remove `spec.queue.paused` or unset `klamm.share.paused`",
             }),
             self.outlasts_retention.then(|| Obstacle {
                 name: "queue-outlasts-retention",

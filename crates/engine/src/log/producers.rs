@@ -43,7 +43,6 @@ pub const PRODUCER_BYTES: usize = size_of::<Producer>() + 40;
 /// The reason a batch of an idempotent producer was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
-    /// Maps to `OUT_OF_ORDER_SEQUENCE_NUMBER`.
     #[error("producer {producer_id} sent sequence {found}, expected {expected}")]
     OutOfOrder {
         producer_id: i64,
@@ -52,7 +51,6 @@ pub enum SequenceError {
         /// The batch's sequence number.
         found: i32,
     },
-    /// Maps to `INVALID_PRODUCER_EPOCH`.
     #[error("producer {producer_id} sent epoch {found}, but its current epoch is {current}")]
     StaleEpoch {
         producer_id: i64,

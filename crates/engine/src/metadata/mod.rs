@@ -78,7 +78,7 @@ pub use mirrors::{
     MirrorError, MirrorGroups, MirrorRepair, MirrorTopics, Promotions, RepairReport, RepairTarget,
     SourceAcls, SourceGroupSettings, SourceTopic, TopicProgress, TopicSync, correct_mirror_links,
 };
-pub use names::{TopicNameError, check_topic_name, topic_names_collide};
+pub use names::{TopicNameError, check_topic_name};
 pub use ownership::{Refusal, SettingsGuard, alter_owners};
 pub use partitions::{
     AlterPartition, AlterPartitionError, AlterPartitionReply, CommitTier, CommitTierError,

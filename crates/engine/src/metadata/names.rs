@@ -60,11 +60,6 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     }
 }
 
-/// Whether two different names differ only in `.` and `_`.
-pub fn topic_names_collide(a: &str, b: &str) -> bool {
-    a != b && metric_name(a) == metric_name(b)
-}
-
 /// Returns the name as it appears in metrics. Two topics with the same such name collide.
 pub(super) fn metric_name(name: &str) -> String {
     name.replace('.', "_")
@@ -72,7 +67,7 @@ pub(super) fn metric_name(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{check_topic_name, topic_names_collide};
+    use super::{check_topic_name, metric_name};
 
     #[test]
     fn name_rules_match_kafka() {
@@ -99,9 +94,7 @@ mod tests {
 
     #[test]
     fn names_that_differ_only_in_dots_and_underscores_collide() {
-        assert!(topic_names_collide("a.b", "a_b"));
-        assert!(topic_names_collide("a.b_c", "a_b.c"));
-        assert!(!topic_names_collide("a.b", "a.b"));
-        assert!(!topic_names_collide("a.b", "a-b"));
+        assert_eq!(metric_name("a.b_c"), metric_name("a_b.c"));
+        assert_ne!(metric_name("a.b"), metric_name("a-b"));
     }
 }

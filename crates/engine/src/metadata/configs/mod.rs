@@ -80,43 +80,34 @@ impl ConfigOperation {
 /// The reason a resource's settings were not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterConfigsError {
-    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate resource in the request")]
     DuplicateResource,
-    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate setting in the request: {key}")]
     DuplicateKey {
         /// The setting's name.
         key: String,
     },
-    /// Maps to `INVALID_REQUEST`.
     #[error("null value for setting {key}; hint: use IncrementalAlterConfigs to delete a setting")]
     NullValue {
         /// The setting's name.
         key: String,
     },
-    /// Maps to `INVALID_CONFIG`.
     #[error("cannot append to or subtract from {key}: it is not a list")]
     NotAList {
         /// The setting's name.
         key: String,
     },
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("topic {topic} does not exist")]
     UnknownTopic {
         /// The topic name.
         topic: String,
     },
-    /// Maps to `BROKER_ID_NOT_REGISTERED`.
     #[error("broker {id} is not registered")]
     UnknownBroker { id: BrokerId },
-    /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
-    /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }

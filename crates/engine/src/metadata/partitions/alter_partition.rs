@@ -42,28 +42,22 @@ impl AlterPartition {
 /// The reason a proposal was rejected, or was applied with a change of leader.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterPartitionError {
-    /// Maps to `UNKNOWN_TOPIC_ID`.
     #[error("unknown topic id")]
     UnknownTopicId,
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
     /// The sender has newer metadata than this controller. Maps to `NOT_CONTROLLER`.
     #[error("the request has a newer leader or partition epoch than this controller")]
     NotController,
-    /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch { current: LeaderEpoch },
-    /// Maps to `INVALID_UPDATE_VERSION`.
     #[error("stale partition epoch: the current epoch is {current}")]
     InvalidUpdateVersion {
         /// The current partition epoch.
         current: i32,
     },
-    /// Maps to `INVALID_REQUEST`.
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// Maps to `INELIGIBLE_REPLICA`.
     #[error("broker {id} is not eligible for the ISR: it is {reason}")]
     IneligibleReplica {
         /// The ineligible replica.

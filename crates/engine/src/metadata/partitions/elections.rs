@@ -12,19 +12,15 @@ use super::change::{PartitionChangeBuilder, accepts_leadership};
 /// The reason no leader was elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ElectLeaderError {
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
-    /// Maps to `ELECTION_NOT_NEEDED`.
     #[error("leader election is not needed")]
     NotNeeded,
-    /// Maps to `PREFERRED_LEADER_NOT_AVAILABLE`.
     #[error("the preferred leader {id} is out of sync, offline, degraded or drained")]
     PreferredNotAvailable {
         /// The preferred leader.
         id: BrokerId,
     },
-    /// Maps to `PREFERRED_LEADER_NOT_AVAILABLE`.
     #[error(
         "the preferred leader {id} has not caught up yet; it takes over when it has, unless it \
          leaves the ISR first"
@@ -33,10 +29,8 @@ pub enum ElectLeaderError {
         /// The preferred leader.
         id: BrokerId,
     },
-    /// Maps to `ELIGIBLE_LEADERS_NOT_AVAILABLE`.
     #[error("no replica of the partition is available")]
     NoneAvailable,
-    /// Maps to `ELIGIBLE_LEADERS_NOT_AVAILABLE`.
     #[error(
         "broker {id} is running but has not reported its log; hint: retry, or stop that broker"
     )]

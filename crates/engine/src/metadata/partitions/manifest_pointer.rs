@@ -32,25 +32,20 @@ pub enum CommitTierError {
     /// The sender has registered again since. Maps to `STALE_BROKER_EPOCH`.
     #[error(transparent)]
     UnknownBroker(#[from] UnknownBroker),
-    /// Maps to `UNKNOWN_TOPIC_ID`.
     #[error("unknown topic id")]
     UnknownTopicId,
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
     /// The sender has newer metadata than this controller. Maps to `NOT_CONTROLLER`.
     #[error("the request has a newer leader epoch or manifest generation than this controller")]
     NotController,
-    /// Maps to `FENCED_LEADER_EPOCH`.
     #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch { current: LeaderEpoch },
-    /// Maps to `INVALID_UPDATE_VERSION`.
     #[error("stale manifest generation: the current generation is {current}")]
     InvalidUpdateVersion {
         /// The current generation.
         current: i32,
     },
-    /// Maps to `INVALID_REQUEST`.
     #[error("{0}")]
     InvalidRequest(&'static str),
 }

@@ -38,16 +38,12 @@ pub struct Reassignment {
 /// The reason a reassignment was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReassignError {
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
-    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate partition in the request")]
     Duplicate,
-    /// Maps to `NO_REASSIGNMENT_IN_PROGRESS`.
     #[error("no reassignment is in progress for the partition")]
     NotInProgress,
-    /// Maps to `INVALID_REPLICA_ASSIGNMENT`.
     #[error("{0}")]
     InvalidAssignment(String),
     /// Maps to `INVALID_REPLICATION_FACTOR` (KIP-860).

@@ -58,25 +58,19 @@ pub struct CreatedTopic {
 /// The reason a topic was not created.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreateTopicError {
-    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate topic in the request")]
     Duplicate,
-    /// Maps to `INVALID_REQUEST`.
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// Maps to `INVALID_TOPIC_EXCEPTION`.
     #[error(transparent)]
     Name(#[from] TopicNameError),
-    /// Maps to `TOPIC_ALREADY_EXISTS`.
     #[error("topic {name} already exists")]
     AlreadyExists { name: String },
-    /// Maps to `INVALID_PARTITIONS`.
     #[error("the number of partitions must be at least 1, or -1 for the default; found {found}")]
     InvalidPartitions {
         /// The requested number of partitions.
         found: i32,
     },
-    /// Maps to `INVALID_REPLICATION_FACTOR`.
     #[error(
         "invalid replication factor {found}: {brokers} broker(s) can accept new replicas; hint: \
          use a value from 1 to the number of brokers, or -1 for the default"
@@ -88,19 +82,15 @@ pub enum CreateTopicError {
         /// lead.
         brokers: usize,
     },
-    /// Maps to `INVALID_REPLICA_ASSIGNMENT`.
     #[error("{0}")]
     InvalidAssignment(String),
-    /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     TooManyPartitions(#[from] TooManyPartitions),
-    /// Maps to `INVALID_CONFIG`.
     #[error("null value for topic setting {key}")]
     NullConfig {
         /// The setting's name.
         key: String,
     },
-    /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),
 }

@@ -24,22 +24,17 @@ pub struct NewPartitions {
 /// The reason no partitions were added.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreatePartitionsError {
-    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate topic in the request")]
     Duplicate,
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("topic {name} does not exist")]
     UnknownTopic {
         /// The topic name.
         name: String,
     },
-    /// Maps to `INVALID_PARTITIONS`.
     #[error("cannot add partitions to an internal topic: its keys are mapped by partition count")]
     Internal,
-    /// Maps to `POLICY_VIOLATION`.
     #[error("mirror {0} copies the topic; hint: add the partitions in its source")]
     Mirrored(String),
-    /// Maps to `INVALID_PARTITIONS`.
     #[error(
         "the topic has {current} partitions and {found} were requested; the partition count can \
          only be increased"
@@ -50,7 +45,6 @@ pub enum CreatePartitionsError {
         /// The requested number of partitions.
         found: i32,
     },
-    /// Maps to `INVALID_REPLICATION_FACTOR`.
     #[error("cannot reach replication factor {found}: {brokers} broker(s) can accept new replicas")]
     ReplicationFactor {
         /// The topic's replication factor.
@@ -59,10 +53,8 @@ pub enum CreatePartitionsError {
         /// lead.
         brokers: usize,
     },
-    /// Maps to `INVALID_REPLICA_ASSIGNMENT`.
     #[error("{0}")]
     InvalidAssignment(String),
-    /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     TooManyPartitions(#[from] TooManyPartitions),
 }

@@ -37,19 +37,14 @@ pub struct DeletedTopic {
 /// The reason a topic was not deleted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteTopicError {
-    /// Maps to `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the topic does not exist")]
     UnknownName,
-    /// Maps to `UNKNOWN_TOPIC_ID`.
     #[error("unknown topic id")]
     UnknownId,
-    /// Maps to `INVALID_REQUEST`.
     #[error("duplicate topic in the request")]
     Duplicate,
-    /// Maps to `TOPIC_DELETION_DISABLED`.
     #[error("topic deletion is disabled; hint: set delete.topic.enable=true")]
     Disabled,
-    /// Maps to `POLICY_VIOLATION`.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }

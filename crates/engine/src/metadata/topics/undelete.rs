@@ -33,7 +33,6 @@ pub struct Undelete {
 /// The reason a deleted topic was not undeleted or purged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UndeleteError {
-    /// Maps to `RESOURCE_NOT_FOUND`.
     #[error("no deleted topic has this id; it may have been purged or undeleted")]
     NotFound,
     /// The name is invalid or taken.
@@ -42,23 +41,18 @@ pub enum UndeleteError {
     /// The topic that has the name cannot be deleted.
     #[error(transparent)]
     Swap(#[from] DeleteTopicError),
-    /// Maps to `INVALID_CONFIG`.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Maps to `POLICY_VIOLATION`.
     #[error("the topic was protected or in use when it was deleted; hint: use `klamm topic purge`")]
     WasProtected,
-    /// Maps to `POLICY_VIOLATION`.
     #[error(
         "another cleanup policy or size limit would remove records as soon as the topic is back; hint: undelete it with its own settings, under a name that no Topic declares"
     )]
     KeepsLess,
-    /// Maps to `POLICY_VIOLATION`.
     #[error(
         "{0} declares the name, and would undo the change of {1}; hint: give that resource the same value first, or undelete the topic under another name"
     )]
     Declared(Owner, String),
-    /// Maps to `POLICY_VIOLATION`.
     #[error(
         "the records belonged to {former}, but {current} declares the name; hint: undelete the topic under another name"
     )]
