@@ -243,8 +243,9 @@ impl Error {
                      address with -b",
             ),
             Self::Disconnected { is_private: true, .. } => Some(
-                "this request needs an internal listener of a recent Klamm broker; point -b at the \
-                 inter.broker.listener.name listener, or use `kubectl klamm` on Kubernetes",
+                "this request needs an internal listener of a Klamm broker that has started; point \
+                 -b at the inter.broker.listener.name listener, or use `kubectl klamm` on \
+                 Kubernetes; `klamm doctor` shows what a starting broker waits for",
             ),
             Self::Disconnected { .. } => Some(
                 "check that this is a Kafka listener and whether it needs TLS or SASL, and see the server's log",

@@ -160,11 +160,6 @@ impl Settings {
         override_value.or_else(|| self.layers().inherited(row))
     }
 
-    /// Returns the file, environment and command line, merged.
-    pub fn static_layer(&self) -> &Properties {
-        &self.static_layer
-    }
-
     pub(crate) fn layers(&self) -> Layers<'_> {
         Layers { node: &self.node, cluster: &self.cluster, static_layer: &self.static_layer }
     }

@@ -7,13 +7,12 @@ use std::sync::Arc;
 use config::Settings;
 use engine::metadata::{
     AlterPartition, Broker, Controller, Decision, FEATURES, Image, LogReports, Partition,
-    PendingIsrRemoval, Predecessor, Record, Registration, Resource, SupportedFeature,
+    PendingIsrRemoval, Predecessor, Record, Registration, SupportedFeature,
 };
 use engine::{BrokerId, LeaderEpoch, TopicId};
 
 use crate::broker::{MetadataView, Node};
 use crate::mutant::Mutant;
-use crate::scenario::Durability;
 
 pub(crate) const TOPIC: TopicId = wire::Uuid([7; 16]);
 pub(crate) const TOPIC_NAME: &str = "t";
@@ -28,7 +27,7 @@ pub(crate) struct Metadata {
 
 impl Metadata {
     /// Creates metadata in which `nodes` are registered and the partition has the given state.
-    pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition, durability: Durability) -> Self {
+    pub(crate) fn new(nodes: &[Arc<Node>], partition: &Partition) -> Self {
         let mut image = Image::default();
         for feature in FEATURES {
             image.apply(&Record::Feature {
@@ -56,13 +55,6 @@ impl Metadata {
             image.apply(&Record::RegisterBroker { id, broker });
         }
         image.apply(&Record::Topic { id: TOPIC, name: TOPIC_NAME.into() });
-        if durability == Durability::Replicated {
-            image.apply(&Record::Config {
-                resource: Resource::Topic(TOPIC_NAME.into()),
-                key: "klamm.durability".into(),
-                value: Some("replicated".into()),
-            });
-        }
         let mut metadata = Self { image, partition: Arc::new(partition.clone()) };
         metadata.set_partition(partition.clone());
         metadata
@@ -270,6 +262,7 @@ fn registration(node: &Node, process_id: i64) -> Registration {
         features: SupportedFeature::for_this_build(),
         previous_epoch: node.disk.previous_broker_epoch,
         is_older_copy: false,
+        defaults_to_replicated: false,
         predecessor: Predecessor::Gone,
         is_controller_only: false,
     }

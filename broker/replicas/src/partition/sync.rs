@@ -73,8 +73,8 @@ impl Partition {
     /// Commits and announces what a sync or a flush has made durable.
     pub(super) fn on_synced(&mut self) {
         self.maybe_advance_high_watermark();
-        let is_awaited = self.settings.commit_rule.is_fsync() || !self.settings.is_in_isr();
-        if is_awaited && let Some(followers) = &self.synced_followers {
+        // With `replicated` too, because the leader's default durability may differ from this broker's.
+        if let Some(followers) = &self.synced_followers {
             followers.partitions.borrow_mut().insert(self.id);
             followers.changed.notify_one();
         }

@@ -89,8 +89,7 @@ impl ReplicaManager {
         let mut settings = |id| self.partition_settings_cached(state, id, &mut config_cache);
         // A change of the broker settings, the tiering mode or the default durability affects every partition.
         let has_new_mode = state.image.only_reads_bucket() != previous.image.only_reads_bucket()
-            || state.image.syncs_by_default() != previous.image.syncs_by_default()
-            || state.image.defaults_to_replicated() != previous.image.defaults_to_replicated();
+            || state.image.syncs_by_default() != previous.image.syncs_by_default();
         if state.settings != previous.settings || has_new_mode {
             for partition in self.open_partitions() {
                 let id = partition.borrow().id();

@@ -92,10 +92,17 @@ fn offline_finding(
         offline.iter().flat_map(|(_, _, partition)| partition.replicas.iter().copied()).collect();
     let missing: BTreeSet<i32> = replicas.intersection(down).copied().collect();
     let advice = if missing.is_empty() {
-        "check `klamm cluster brokers` and the broker logs to see why no leader was elected"
+        "all their brokers are up, so if this lasts, a disk that they need was replaced or \
+         damaged; only if it cannot be restored"
             .to_owned()
     } else {
-        restart_advice(facts, &missing)
+        format!("{}; only if none of the missing disks can return", restart_advice(facts, &missing))
+    };
+    let topics = BTreeSet::from_iter(offline.iter().map(|(_, topic, _)| (*topic).to_owned()));
+    let others = Vec::from_iter(topics.into_iter().filter(|it| it != topic));
+    let repetition = match others.is_empty() {
+        true => String::new(),
+        false => format!("; the same holds for {}", abbreviate(&others)),
     };
     Some(Finding::new(
         Urgency::Now,
@@ -106,8 +113,7 @@ fn offline_finding(
             abbreviate(&names)
         ),
         format!(
-            "{advice}; only if none of the missing disks can return, {} elects another replica \
-             and loses the records that only they had",
+            "{advice}, {} elects another replica and loses the records that it lacks{repetition}",
             suggested_command("topic elect-leaders", topic, "--unclean")
         ),
     ))
@@ -163,6 +169,14 @@ mod tests {
         assert!(problem.ends_with("orders-0, orders-1"), "{problem}");
         assert!(remedy.starts_with("restart broker 3"), "{remedy}");
         assert!(remedy.contains("elect-leaders orders --unclean"), "{remedy}");
+    }
+
+    #[test]
+    fn offline_partitions_whose_brokers_are_up_name_a_lost_disk() {
+        let mut facts = healthy();
+        facts.topics.get_mut("orders").unwrap().partitions.get_mut(&0).unwrap().leader = None;
+        let remedy = &find(&facts)[0].remedy;
+        assert!(remedy.contains("a disk that they need was replaced or damaged"), "{remedy}");
     }
 
     #[test]

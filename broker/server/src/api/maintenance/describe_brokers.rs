@@ -8,7 +8,7 @@ use broker_cluster::controller::voters;
 use bytes::Bytes;
 use engine::BrokerId;
 use engine::metadata::{
-    Broker, BrokerLoad, Decision, Drain, DrainProgress, REPLICATED_DEFAULT, Resource, broker_loads,
+    Broker, BrokerLoad, Decision, Drain, DrainProgress, Resource, broker_loads,
 };
 use wire::describe_brokers::response::{DescribedBroker, SupportedFeature};
 use wire::private::{DrainMode, Scaling};
@@ -107,8 +107,7 @@ fn describe(ctx: &RequestContext, status: BrokerStatus) -> DescribedBroker {
     let blockers = blockers.map(|(blocker, (count, first))| {
         Str::from(format!("{blocker}: {count} partition(s), including {first}"))
     });
-    let features = broker.features.iter().filter(|it| *it.name != *REPLICATED_DEFAULT);
-    let features = features.map(|feature| SupportedFeature {
+    let features = broker.features.iter().map(|feature| SupportedFeature {
         name: Str::from(&*feature.name),
         min_level: feature.min,
         max_level: feature.max,

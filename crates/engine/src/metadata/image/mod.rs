@@ -7,7 +7,6 @@
 mod brokers;
 mod configs;
 mod disks;
-mod durability;
 mod health;
 mod maintenance;
 mod memory;
@@ -20,7 +19,6 @@ mod topics;
 
 pub use brokers::{Broker, BrokerLoad, UnknownBroker, broker_loads};
 pub use disks::ReplicaDisks;
-pub use durability::REPLICATED_DEFAULT;
 pub use health::Degradation;
 pub use maintenance::{Drain, Lease};
 pub use mirror_history::{

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use config::{Durability, TopicConfig};
 use imbl::ordmap::DiffItem;
 
 use super::{Image, MirrorLink, NameHistory, Partition};
+use crate::commit_rule::CommitRule;
 use crate::ids::TopicId;
+use crate::metadata::internal::is_internal;
 use crate::metadata::names::metric_name;
 use crate::metadata::record::Resource;
 use crate::tier::ManifestPointer;
@@ -42,6 +45,26 @@ impl Topic {
         self.partitions.first().map_or(0, |Partition { replicas, removing, .. }| {
             replicas.iter().filter(|id| !removing.contains(id)).count()
         })
+    }
+
+    /// Returns the rule by which a partition commits records. `config` is the topic's effective configuration.
+    pub fn commit_rule(
+        &self,
+        image: &Image,
+        config: &TopicConfig,
+        partition: &Partition,
+    ) -> CommitRule {
+        match config.durability {
+            Some(Durability::Replicated) => CommitRule::Written,
+            _ if image.syncs_by_default() => CommitRule::SyncedByAllButOne,
+            Some(Durability::Fsync) => CommitRule::SyncedByAll,
+            // Brokers of 0.4.0 may still be running, and all must agree on its defaults.
+            None if config.flush_messages == 1 || config.flush_ms == 0 => CommitRule::SyncedByAll,
+            None if is_internal(&self.name) || partition.min_replica_count() == 1 => {
+                CommitRule::SyncedByAll
+            }
+            None => CommitRule::Written,
+        }
     }
 }
 
