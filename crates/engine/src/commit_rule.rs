@@ -12,6 +12,9 @@ pub enum CommitRule {
     /// The same, except that one replica may be late if the partition allows it
     /// ([`Partition::may_skip_slowest_sync`](crate::metadata::Partition::may_skip_slowest_sync)).
     SyncedByAllButOne,
+    /// The same, while a leader with `replicated` durability waits for the metadata to record that
+    /// ([`ReplicaDisks::skips_syncs`](crate::metadata::ReplicaDisks::skips_syncs)).
+    SyncedUntilRecorded,
 }
 
 /// How much of a log one replica has stored.
@@ -51,8 +54,12 @@ impl CommitRule {
         }
         match self {
             Self::Written => written,
-            Self::SyncedByAllButOne if may_skip_slowest => written.min(second_slowest),
-            Self::SyncedByAll | Self::SyncedByAllButOne => written.min(slowest),
+            Self::SyncedByAllButOne | Self::SyncedUntilRecorded if may_skip_slowest => {
+                written.min(second_slowest)
+            }
+            Self::SyncedByAll | Self::SyncedByAllButOne | Self::SyncedUntilRecorded => {
+                written.min(slowest)
+            }
         }
     }
 }

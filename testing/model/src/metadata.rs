@@ -113,6 +113,7 @@ impl Metadata {
             leader_epoch: self.partition.leader_epoch,
             partition_epoch: AlterPartition::SHORTENED,
             isr: Vec::new(),
+            skips_syncs: false,
         };
         self.decide(settings, None, |c| c.replication().alter_partitions(id, epoch, vec![request]))
             .expect("the broker is registered");
@@ -262,7 +263,6 @@ fn registration(node: &Node, process_id: i64) -> Registration {
         features: SupportedFeature::for_this_build(),
         previous_epoch: node.disk.previous_broker_epoch,
         is_older_copy: false,
-        defaults_to_replicated: false,
         predecessor: Predecessor::Gone,
         is_controller_only: false,
     }

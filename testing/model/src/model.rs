@@ -213,7 +213,10 @@ impl Model for Replication {
             removing: Vec::new(),
             last_known_elr: Vec::new(),
             truncations: Vec::new(),
-            disks: engine::metadata::ReplicaDisks::default(),
+            disks: engine::metadata::ReplicaDisks {
+                skips_syncs: self.scenario.durability == Durability::Replicated,
+                ..Default::default()
+            },
         };
         let nodes = ids.into_iter().map(|id| {
             let partition = Arc::new(partition.clone());
@@ -221,7 +224,7 @@ impl Model for Replication {
             Arc::new(Node::new(id, view))
         });
         let nodes: Vec<_> = nodes.collect();
-        let metadata = Metadata::new(&nodes, &partition, self.scenario.durability);
+        let metadata = Metadata::new(&nodes, &partition);
         let (proposals, delayed_fetches, history) = (Vec::new(), Vec::new(), History::default());
         let mut state = State {
             metadata,

@@ -204,6 +204,7 @@ impl Replication {
             leader_epoch: proposal.leader_epoch,
             partition_epoch: proposal.partition_epoch,
             isr: proposal.isr,
+            skips_syncs: proposal.skips_syncs,
         };
         state.proposals.push(InFlightProposal { leader, broker_epoch, request, is_awaited: true });
     }

@@ -236,6 +236,7 @@ impl ControllerRequest for AlterPartitionRequest {
                     .iter()
                     .map(|broker| (BrokerId(broker.broker_id), broker.broker_epoch))
                     .collect(),
+                skips_syncs: partition.unknown.has(Tag::SkipsSyncs),
             })
         });
         let pending: Vec<AlterPartition> = pending.collect();

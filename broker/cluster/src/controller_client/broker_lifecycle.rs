@@ -289,7 +289,7 @@ fn registration_request(
         port: listener.port,
         ..Default::default()
     });
-    let features = SupportedFeature::for_broker(&lifecycle.node.state().settings);
+    let features = SupportedFeature::for_this_build();
     let features = features.iter().map(|feature| registration::Feature {
         name: Str::from(&*feature.name),
         min_supported_version: feature.min,

@@ -92,8 +92,11 @@ impl Partition {
 
     /// Returns how far this follower has synced its log, if the leader waits for that.
     pub fn sync_report(&self) -> Option<SyncedPartition> {
-        if self.settings.commit_rule != CommitRule::SyncedByAllButOne || !self.settings.is_in_isr()
-        {
+        let is_awaited = matches!(
+            self.settings.commit_rule,
+            CommitRule::SyncedByAllButOne | CommitRule::SyncedUntilRecorded
+        );
+        if !is_awaited || !self.settings.is_in_isr() {
             return None;
         }
         let synced_offset = self.stored().synced;

@@ -67,6 +67,11 @@ impl Settings {
             .effective_min_isr(usize::try_from(self.min_insync_replicas).unwrap_or(0))
     }
 
+    /// Whether all records so far were committed only once they were synced.
+    pub(crate) fn has_synced_commits(&self) -> bool {
+        self.commit_rule.is_fsync() && !self.partition_state.disks.skips_syncs
+    }
+
     /// Whether this replica is in the committed ISR.
     pub(crate) fn is_in_isr(&self) -> bool {
         self.partition_state.isr.contains(&self.broker_id)

@@ -138,7 +138,7 @@ impl ReplicaManager {
             tier.start = 0;
         }
         let synced_to =
-            match (settings.commit_rule.is_fsync(), settings.partition_state.replicas.len()) {
+            match (settings.has_synced_commits(), settings.partition_state.replicas.len()) {
                 (true, 1) => SyncedTo::HighWatermark,
                 (_, 1) if log_dir.is_same_boot() => SyncedTo::HighWatermark,
                 _ => SyncedTo::RecoveryPoint,
@@ -211,9 +211,8 @@ impl ReplicaManager {
                     );
                 }
                 let is_same_boot = self.logs.log_dir.is_same_boot();
-                let should_be_complete = is_same_boot
-                    || self.logs.log_dir.was_clean()
-                    || settings.commit_rule.is_fsync();
+                let should_be_complete =
+                    is_same_boot || self.logs.log_dir.was_clean() || settings.has_synced_commits();
                 if recovered.had_journal_damage
                     || (recovered.missing_offsets > 0 && should_be_complete)
                 {

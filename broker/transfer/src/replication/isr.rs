@@ -12,11 +12,12 @@ use broker_base::ids::PartitionId;
 use broker_cluster::controller_client::ControllerChannel;
 use broker_replicas::partition::PartitionRef;
 use broker_replicas::replica_manager::ReplicaManager;
+use bytes::Bytes;
 use engine::metadata::Image;
 use engine::replication::leader::IsrProposal;
 use engine::{BrokerId, TopicPartition};
 use wire::alter_partition::request::{BrokerState, PartitionData, TopicData};
-use wire::{AlterPartitionRequest, AlterPartitionResponse, ErrorCode};
+use wire::{AlterPartitionRequest, AlterPartitionResponse, ErrorCode, Tag, TaggedFields};
 use world::tasks::PeriodicYield;
 
 /// How often the partitions are checked.
@@ -140,11 +141,16 @@ fn by_topic(proposals: Proposals) -> Vec<TopicData> {
             broker_epoch: epoch,
             ..Default::default()
         });
+        let mut unknown = TaggedFields::EMPTY;
+        if proposal.skips_syncs {
+            unknown.add(Tag::SkipsSyncs, Bytes::new());
+        }
         topics.entry(topic).or_default().push(PartitionData {
             partition_index: index,
             leader_epoch: proposal.leader_epoch.0,
             new_isr_with_epochs: isr.collect(),
             partition_epoch: proposal.partition_epoch,
+            unknown,
             ..Default::default()
         });
     }
@@ -263,7 +269,8 @@ mod tests {
     fn proposals_that_do_not_fit_go_into_the_next_request() {
         let mut due = (0..25_000).map(|index| {
             let (leader_epoch, isr) = (LeaderEpoch(0), Vec::new());
-            let proposal = IsrProposal { leader_epoch, partition_epoch: 0, isr };
+            let proposal =
+                IsrProposal { leader_epoch, partition_epoch: 0, isr, skips_syncs: false };
             (PartitionId { topic: Uuid::ZERO, index }, proposal)
         });
         let counts = [(); 4].map(|()| {

@@ -2,12 +2,15 @@
 
 use std::ops::RangeInclusive;
 
+use config::Settings;
+
 use super::decision::Decision;
 use super::features::{
     FEATURES, Feature, METADATA_VERSION, SYNC_BY_DEFAULT, SupportedFeature, supports_level,
 };
 use super::image::Image;
 use super::record::Record;
+use super::topic_settings::TopicSettings;
 use crate::ids::BrokerId;
 
 /// A request to change one feature's level.
@@ -67,10 +70,35 @@ fn levels(supported: Option<&SupportedFeature>) -> String {
 /// Finalizes the requested levels atomically.
 pub fn update_features(
     image: &Image,
+    settings: &Settings,
     updates: &[FeatureUpdate],
     validate_only: bool,
 ) -> Decision<Result<(), UpdateFeaturesError>> {
-    decide(image, FEATURES, updates).unless_validate_only(validate_only)
+    let mut decision = decide(image, FEATURES, updates);
+    let mut next = image.clone();
+    decision.records.iter().for_each(|record| next.apply(record));
+    if next.syncs_by_default() && !image.syncs_by_default() {
+        decision.records.extend(unsynced_partition_records(image, settings));
+    }
+    decision.unless_validate_only(validate_only)
+}
+
+/// Marks the partitions that have committed records without a sync so far. Their leaders clear the mark.
+fn unsynced_partition_records(image: &Image, settings: &Settings) -> Vec<Record> {
+    let topic_settings = TopicSettings::new(image, settings);
+    let mut records = Vec::new();
+    for topic in image.topics() {
+        let config = topic_settings.of(topic);
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            if !topic.commit_rule(image, &config, partition).is_fsync() {
+                let mut partition = partition.clone();
+                partition.disks.skips_syncs = true;
+                partition.partition_epoch += 1;
+                records.push(Record::Partition { topic_id: topic.id, index, partition });
+            }
+        }
+    }
+    records
 }
 
 fn decide(

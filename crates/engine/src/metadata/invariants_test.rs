@@ -119,6 +119,16 @@ impl Cluster {
         leader: i32,
         isr: &[i32],
     ) -> Result<(), AlterPartitionError> {
+        let skips_syncs = self.image.partition("t", 0).unwrap().disks.skips_syncs;
+        self.propose(leader, isr, skips_syncs)
+    }
+
+    pub(super) fn propose(
+        &mut self,
+        leader: i32,
+        isr: &[i32],
+        skips_syncs: bool,
+    ) -> Result<(), AlterPartitionError> {
         let topic = self.image.topic("t").unwrap();
         let request = AlterPartition {
             topic_id: topic.id,
@@ -126,6 +136,7 @@ impl Cluster {
             leader_epoch: topic.partitions[0].leader_epoch,
             partition_epoch: topic.partitions[0].partition_epoch,
             isr: isr.iter().map(|id| (BrokerId(*id), self.epoch(*id))).collect(),
+            skips_syncs,
         };
         let epoch = self.epoch(leader);
         let reply =
@@ -163,6 +174,7 @@ impl Cluster {
                     leader_epoch: partition.leader_epoch,
                     partition_epoch: partition.partition_epoch,
                     isr: live.map(|id| (*id, self.epoch(id.0))).collect(),
+                    skips_syncs: false,
                 };
                 proposals.push((leader, request));
             }
@@ -469,6 +481,7 @@ fn apply_event(cluster: &mut Cluster, event: Event, random_bits: u64) {
                 leader_epoch: partition.leader_epoch,
                 partition_epoch: partition.partition_epoch,
                 isr: isr.iter().map(|id| (BrokerId(*id), epoch(*id))).collect(),
+                skips_syncs: partition.partition_epoch % 3 == 1,
             };
             let epoch = epoch(leader.0);
             cluster

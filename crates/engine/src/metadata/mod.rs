@@ -57,9 +57,9 @@ pub use features::{
 pub use image::{
     Adoption, Broker, BrokerLoad, CommonEnd, Degradation, Deletion, Drain, FormerMirror,
     FormerName, Image, Lease, LinkHistory, LogTruncation, Mirror, MirrorHistory, MirrorLink,
-    MirrorPart, NameHistory, Partition, ProducerIdJump, Promotion, REPLICATED_DEFAULT,
-    ReplicaDisks, TombstoneRetention, Topic, TopicChange, UnknownBroker, broker_loads,
-    deleted_name, visible_name,
+    MirrorPart, NameHistory, Partition, ProducerIdJump, Promotion, ReplicaDisks,
+    TombstoneRetention, Topic, TopicChange, UnknownBroker, broker_loads, deleted_name,
+    visible_name,
 };
 pub use incarnation::{
     ClusterIncarnation, IncarnationControl, RestoreError, RestoreSource, RestoredTopic,

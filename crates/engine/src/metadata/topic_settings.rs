@@ -70,8 +70,11 @@ impl<'a> TopicSettings<'a> {
         self.settings.topic_lenient(&self.image.config(&Resource::Topic(topic.name.clone())))
     }
 
-    /// Whether a partition's records are committed only once they are synced.
+    /// Whether a partition's records were committed only once they were synced.
     pub(super) fn is_fsync(&self, topic: &Topic, partition: &Partition) -> bool {
+        if self.image.syncs_by_default() {
+            return !partition.disks.skips_syncs;
+        }
         topic.commit_rule(self.image, &self.of(topic), partition).is_fsync()
     }
 

@@ -65,6 +65,8 @@ pub struct IsrProposal {
     pub partition_epoch: i32,
     /// The proposed ISR, with each member's broker epoch, or -1 for the leader.
     pub isr: Vec<(BrokerId, i64)>,
+    /// Whether the leader commits without a sync, or asks to.
+    pub skips_syncs: bool,
 }
 
 /// A leader's replication state for one partition in one leader epoch.
@@ -86,6 +88,8 @@ pub struct LeaderState {
     may_skip_slowest_sync: bool,
     /// Whether the controller waits for a proposal whose members have synced all committed records.
     is_sync_awaited: bool,
+    /// As [`ReplicaDisks::skips_syncs`](crate::metadata::ReplicaDisks::skips_syncs).
+    skips_syncs: bool,
     followers: BTreeMap<BrokerId, FollowerProgress>,
     /// The replicas that would join the ISR under a proposal that may still be accepted.
     proposed: Vec<BrokerId>,
@@ -146,6 +150,7 @@ impl LeaderState {
             only_isr_may_lead: false,
             may_skip_slowest_sync: false,
             is_sync_awaited: false,
+            skips_syncs: false,
             followers: BTreeMap::new(),
             proposed: Vec::new(),
             proposal_in_flight: false,
@@ -185,6 +190,7 @@ impl LeaderState {
         self.only_isr_may_lead = partition.elr.is_empty() && partition.last_known_elr.is_empty();
         self.may_skip_slowest_sync = partition.may_skip_slowest_sync();
         self.is_sync_awaited = partition.disks.awaits_sync;
+        self.skips_syncs = partition.disks.skips_syncs;
         self.assert_invariants();
     }
 
@@ -397,8 +403,8 @@ impl LeaderState {
     }
 
     /// Returns the next ISR change to send to the controller (Kafka's AlterPartition). There is one
-    /// if no proposal is in flight, and either the ISR should change or an earlier proposal is
-    /// unresolved.
+    /// if no proposal is in flight, and the ISR or the durability should change, or an earlier
+    /// proposal is unresolved.
     ///
     /// A follower joins once it has synced all committed records. It leaves when it has not caught up for
     /// `max_lag`, or `rule` has waited as long for its sync. A follower that `may_join` excludes, such as a stopping one, is not proposed: the
@@ -443,7 +449,14 @@ impl LeaderState {
             let is_in_sync = current_isr.contains(id);
             belongs_in_isr(*id, follower, is_in_sync) == is_in_sync
         });
-        if is_unchanged && !self.proposal_unresolved && !self.is_sync_awaited {
+        let skips_syncs = match rule {
+            CommitRule::SyncedUntilRecorded => true,
+            CommitRule::Written => self.skips_syncs,
+            CommitRule::SyncedByAll | CommitRule::SyncedByAllButOne => false,
+        };
+        let confirms_sync = self.is_sync_awaited || (self.skips_syncs && !skips_syncs);
+        let has_news = !is_unchanged || confirms_sync || skips_syncs != self.skips_syncs;
+        if !has_news && !self.proposal_unresolved {
             return None;
         }
         let mut isr = current_isr.clone();
@@ -457,9 +470,7 @@ impl LeaderState {
         );
         let stored_by =
             |id: &BrokerId| self.followers.get(id).map_or(log, FollowerProgress::stored);
-        if self.is_sync_awaited
-            && isr.iter().any(|id| rule.confirmed(stored_by(id)) < required_offset)
-        {
+        if confirms_sync && isr.iter().any(|id| rule.confirmed(stored_by(id)) < required_offset) {
             return None;
         }
         let with_epoch = |id: &BrokerId| match self.followers.get(id) {
@@ -475,7 +486,7 @@ impl LeaderState {
         self.proposed.dedup();
         self.assert_invariants();
         let (leader_epoch, partition_epoch) = (self.leader_epoch, self.partition_epoch);
-        Some(IsrProposal { leader_epoch, partition_epoch, isr: with_epochs })
+        Some(IsrProposal { leader_epoch, partition_epoch, isr: with_epochs, skips_syncs })
     }
 
     /// Handles the controller's response to a proposal. An accepted proposal takes effect when it

@@ -550,6 +550,18 @@ fn a_follower_joins_only_once_it_has_synced_the_committed_records() {
 }
 
 #[test]
+fn skipping_syncs_ends_once_every_disk_has_the_committed_records() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
+    assert_eq!(leader.sync(1, 120).sync(2, 110).watermark(), 110);
+    let mut partition = partition_state(8, &[1, 2, 3], &[]);
+    partition.disks.skips_syncs = true;
+    leader.state.on_partition_change(&partition);
+    assert_eq!(leader.sync(2, 120).watermark(), 110, "the slowest disk is not skipped yet");
+    assert_eq!(leader.proposed_isr(), None);
+    assert_eq!(leader.sync(3, 110).proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
+}
+
+#[test]
 fn an_awaited_sync_is_confirmed_once_the_slowest_disk_has_the_committed_records() {
     let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
     assert_eq!(leader.sync(1, 120).sync(2, 110).watermark(), 110);

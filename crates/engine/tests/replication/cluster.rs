@@ -335,6 +335,7 @@ impl Cluster {
             leader_epoch: proposal.leader_epoch,
             partition_epoch: proposal.partition_epoch,
             isr: proposal.isr,
+            skips_syncs: proposal.skips_syncs,
         };
         self.proposals.push(PendingProposal {
             leader: self.nodes[node_index].id,

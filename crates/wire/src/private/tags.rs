@@ -64,6 +64,8 @@ tags! {
     NoController = 10_000 in FetchRequest;
     /// The offset from which a follower has not synced its records, in 64 bits. Without it, all are synced (ADR 0059).
     UnsyncedFrom = 10_000 in fetch::request::FetchPartition;
+    /// Empty. The leader commits without a sync, or asks to (ADR 0059).
+    SkipsSyncs = 10_000 in alter_partition::request::PartitionData;
 
     /// Ranges of objects in the bucket, which a follower gets instead of records (ADR 0038).
     ObjectRanges = 10_000 in fetch::response::PartitionData;

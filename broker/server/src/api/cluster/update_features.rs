@@ -40,7 +40,7 @@ pub(crate) async fn handle(
     }
     let validate_only = request.validate_only;
     let update = move |c: &engine::metadata::Controller<'_>| {
-        update_features(c.image, &updates, validate_only)
+        update_features(c.image, c.settings, &updates, validate_only)
     };
     match ctx.controller().control.decide(update).await {
         Ok(Ok(())) => {}

@@ -397,6 +397,7 @@ fn preferred_leaders_are_restored_above_the_imbalance_percentage() {
         let topic = cluster.image.topic("t").unwrap().clone();
         for (index, it) in (0..).zip(&topic.partitions).take(count) {
             let request = AlterPartition {
+                skips_syncs: false,
                 topic_id: topic.id,
                 index,
                 leader_epoch: it.leader_epoch,

@@ -174,7 +174,7 @@ fn partitions() {
 
     partition.disks.distrusted.push(BrokerId(7));
     partition.disks.awaits_sync = true;
-    let fields = format!("3:4 4:4 1:4 2:4 {lists} 1:4 6:4 1 8:4 90:8 1:4 7:4 1");
+    let fields = format!("3:4 4:4 1:4 2:4 {lists} 1:4 6:4 1 8:4 90:8 1:4 7:4 1 0");
     check(&record(&partition), &format!("6 2 7*16 {fields}"));
 }
 

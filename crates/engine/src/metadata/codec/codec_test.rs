@@ -35,6 +35,7 @@ fn partition() -> impl Strategy<Value = Partition> {
         |(leader, leader_epoch, partition_epoch, lists, truncations)| {
             let [replicas, isr, elr, adding, removing, last_known_elr, distrusted] = lists;
             let awaits_sync = partition_epoch % 3 == 0;
+            let skips_syncs = leader_epoch % 3 == 0;
             let leader_epoch = LeaderEpoch(leader_epoch);
             Partition {
                 leader,
@@ -47,7 +48,7 @@ fn partition() -> impl Strategy<Value = Partition> {
                 removing,
                 last_known_elr,
                 truncations,
-                disks: crate::metadata::ReplicaDisks { distrusted, awaits_sync },
+                disks: crate::metadata::ReplicaDisks { distrusted, awaits_sync, skips_syncs },
             }
         },
     )

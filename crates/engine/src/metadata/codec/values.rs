@@ -55,7 +55,7 @@ fields!(Partition {
     truncations with short_list since 1,
     disks with unless_default since 2,
 });
-fields!(ReplicaDisks { distrusted, awaits_sync });
+fields!(ReplicaDisks { distrusted, awaits_sync, skips_syncs });
 fields!(LogTruncation { leader_epoch, end_offset });
 fields!(FormerName { name, until_ms });
 fields!(Deletion { deleted_at_ms, retention_ms, purge_at_ms, ownership, acls });

@@ -19,6 +19,10 @@ pub struct ReplicaDisks {
     /// Whether a reassignment to fewer than three replicas waits for the leader to confirm that the whole ISR has
     /// synced all committed records. Until then, one of the remaining replicas may be the one that was late.
     pub awaits_sync: bool,
+    /// Whether committed records may be on no disk, because of `replicated` durability. The leader has this set before
+    /// it commits without a sync, and cleared once the ISR has synced those records. So recovery need not know any
+    /// node's settings, which may differ or have changed during the outage.
+    pub skips_syncs: bool,
 }
 
 impl Partition {
@@ -27,6 +31,7 @@ impl Partition {
         self.isr.len() == self.replicas.len()
             && self.min_replica_count() >= SKIPPING_REPLICAS_MIN
             && !self.disks.awaits_sync
+            && !self.disks.skips_syncs
     }
 
     /// Whether an election may count on this replica's log, as a member or as the second log. Its broker must report
@@ -84,10 +89,14 @@ impl Partition {
             && self.min_replica_count() < SKIPPING_REPLICAS_MIN;
     }
 
-    /// Accepts the leader's confirmation that the ISR has synced all committed records, if that is awaited.
-    pub(in crate::metadata) fn confirm_sync(&mut self, image: &Image) {
-        if std::mem::take(&mut self.disks.awaits_sync) {
-            // One of the others may still be the replica that was late.
+    /// Accepts a leader's proposal, which says whether it skips syncs. It also confirms that the ISR has synced all
+    /// committed records, if that is awaited or the leader has stopped skipping.
+    pub(in crate::metadata) fn on_proposal(&mut self, image: &Image, skips_syncs: bool) {
+        let confirms_sync = self.disks.awaits_sync || (self.disks.skips_syncs && !skips_syncs);
+        self.disks.awaits_sync = false;
+        self.disks.skips_syncs = skips_syncs && image.syncs_by_default();
+        if confirms_sync {
+            // The others may still have unsynced records.
             let isr = self.isr.clone();
             self.distrust(image, |id| !isr.contains(&id));
         }

@@ -55,6 +55,11 @@ impl Topic {
         partition: &Partition,
     ) -> CommitRule {
         match config.durability {
+            Some(Durability::Replicated)
+                if image.syncs_by_default() && !partition.disks.skips_syncs =>
+            {
+                CommitRule::SyncedUntilRecorded
+            }
             Some(Durability::Replicated) => CommitRule::Written,
             _ if image.syncs_by_default() => CommitRule::SyncedByAllButOne,
             Some(Durability::Fsync) => CommitRule::SyncedByAll,

@@ -28,6 +28,8 @@ pub struct AlterPartition {
     /// The proposed ISR, with each member's broker epoch. The sender may use -1 for itself. An
     /// empty list is a replica's report that its own log is damaged.
     pub isr: Vec<(BrokerId, i64)>,
+    /// The next value of [`ReplicaDisks::skips_syncs`](crate::metadata::ReplicaDisks::skips_syncs).
+    pub skips_syncs: bool,
 }
 
 impl AlterPartition {
@@ -147,11 +149,14 @@ impl ReplicationControl<'_> {
                 .map_err(|reason| AlterPartitionError::IneligibleReplica { id, reason })?;
         }
         // The leader waits for a new partition epoch, and a deferred handover alone would write none.
-        let changes_nothing = ids == partition.isr && !partition.disks.awaits_sync;
+        let changes_nothing = ids == partition.isr
+            && !partition.disks.awaits_sync
+            && request.skips_syncs == partition.disks.skips_syncs;
         if changes_nothing && partition.removing.contains(&leader) {
             return Ok(with_next_partition_epoch(partition));
         }
-        let change = PartitionChangeBuilder::new(self.image, partition, min_isr).set_isr(ids);
+        let change = PartitionChangeBuilder::new(self.image, partition, min_isr)
+            .set_isr(ids, request.skips_syncs);
         Ok(change.build().unwrap_or_else(|| with_next_partition_epoch(partition)))
     }
 

@@ -17,6 +17,7 @@ fn cluster() -> Cluster {
 fn proposal(cluster: &Cluster, isr: &[(i32, i64)]) -> AlterPartition {
     let topic = cluster.image.topic("t").unwrap();
     AlterPartition {
+        skips_syncs: false,
         topic_id: topic.id,
         index: 0,
         leader_epoch: topic.partitions[0].leader_epoch,

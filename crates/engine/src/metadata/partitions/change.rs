@@ -209,10 +209,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// Sets the ISR that the leader proposed. A proposal also confirms an awaited sync.
-    pub(in crate::metadata) fn set_isr(mut self, isr: Vec<BrokerId>) -> Self {
+    /// Sets the ISR that the leader proposed, and whether it skips syncs.
+    pub(in crate::metadata) fn set_isr(mut self, isr: Vec<BrokerId>, skips_syncs: bool) -> Self {
         self.next.isr = isr;
-        self.next.confirm_sync(self.image);
+        self.next.on_proposal(self.image, skips_syncs);
         self
     }
 

@@ -49,7 +49,7 @@ fn transfer_from(id: i32) -> impl FnOnce(PartitionChangeBuilder<'_>) -> Partitio
 }
 
 fn set_isr(ids: &[i32]) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {
-    move |change| change.set_isr(ids.iter().map(|id| BrokerId(*id)).collect())
+    move |change| change.set_isr(ids.iter().map(|id| BrokerId(*id)).collect(), false)
 }
 
 fn recover(id: i32) -> impl FnOnce(PartitionChangeBuilder<'_>) -> PartitionChangeBuilder<'_> {

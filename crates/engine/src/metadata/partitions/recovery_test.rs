@@ -9,8 +9,7 @@ use crate::log::Epochs;
 use crate::metadata::invariants_test::{Cluster, parse_partition, registration};
 use crate::metadata::{
     Decision, FeatureProblem, FeatureUpdate, Image, METADATA_VERSION, Partition,
-    PartitionChangeCounts, Reassignment, Record, Registration, ReplicaDisks, Resource,
-    SupportedFeature, update_features,
+    PartitionChangeCounts, Reassignment, Record, Registration, ReplicaDisks, update_features,
 };
 
 /// Builds a log summary from `(leader epoch, start offset)` entries and a log end offset.
@@ -51,17 +50,11 @@ fn recover(cluster: &mut Cluster, logs: &[(i32, LogSummary)], is_expected: bool)
     changes.unclean_elections
 }
 
-fn set_durability(cluster: &mut Cluster, resource: Resource, value: &str) {
-    let record =
-        Record::Config { resource, key: "klamm.durability".into(), value: Some(value.into()) };
-    cluster.run(|_| Decision { records: vec![record], reply: () });
-}
-
 /// Returns a cluster in which all three brokers lost power, and those in `restarted` started again.
 fn after_power_loss(durability: &str, restarted: &[i32]) -> Cluster {
     let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
-    set_durability(&mut cluster, Resource::AllBrokers, durability);
     cluster.set_partition("1/1,2,3/1,2,3");
+    cluster.propose(1, &[1, 2, 3], durability == "replicated").unwrap();
     for id in restarted {
         cluster.run(|c| c.brokers().register_broker(registration(*id, 2))).unwrap();
     }
@@ -176,50 +169,53 @@ fn a_damaged_log_outside_the_isr_counts_until_its_broker_has_reported_it() {
     assert!(!state(&cluster).counts_on_log(&cluster.image, BrokerId(1)));
 }
 
-/// Returns the registration of a broker that has `replicated` in its file.
-fn with_replicated_file(id: i32, process_id: u8) -> Registration {
-    let file = [("klamm.durability".to_owned(), "replicated".to_owned())];
-    let features = SupportedFeature::for_broker(&config::Settings::resolve(file.into()).unwrap());
-    Registration { features, ..registration(id, process_id) }
-}
-
-#[test]
-fn the_brokers_default_durability_counts_although_the_controller_has_another() {
-    let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
-    cluster.set_partition("1/1,2,3/1,2,3");
-    for process_id in [1, 2] {
-        for id in 1..=3 {
-            let registration = with_replicated_file(id, process_id);
-            cluster.run(|c| c.brokers().register_broker(registration)).unwrap();
-        }
+/// Cuts the power of all brokers, and returns the number of unclean elections.
+fn recover_from_outage(cluster: &mut Cluster) -> u64 {
+    for id in 1..=3 {
+        cluster.run(|c| c.brokers().register_broker(registration(id, 2))).unwrap();
     }
     (1..=3).for_each(|id| cluster.heartbeat(id));
-    assert_eq!(recover(&mut cluster, &[1, 2, 3].map(|id| (id, log(&[(0, 0)], 5))), true), 1);
-    assert_eq!(state(&cluster).truncated_since(None), Some(5));
+    recover(cluster, &[1, 2, 3].map(|id| (id, log(&[(0, 0)], 5))), true)
 }
 
 #[test]
-fn the_default_is_replicated_only_if_all_brokers_say_so() {
-    // The node that asks has `replicated` in its file, as broker 1 does.
-    let mut cluster = Cluster::with_brokers(3).with_setting("klamm.durability", "replicated");
-    cluster.set_partition("1/1,2,3/1,2,3");
-    let is_fsync = |cluster: &Cluster| {
-        let config = cluster.settings.topic_lenient(&config::Properties::new());
-        let topic = cluster.image.topic("t").unwrap();
-        topic.commit_rule(&cluster.image, &config, state(cluster)).is_fsync()
-    };
-    cluster.run(|c| c.brokers().register_broker(with_replicated_file(1, 1))).unwrap();
-    assert!(is_fsync(&cluster));
-    for (resource, value, expected) in [
-        (Resource::Broker(BrokerId(2)), "replicated", true),
-        (Resource::Broker(BrokerId(3)), "replicated", false),
-        (Resource::AllBrokers, "fsync", true),
-        (Resource::AllBrokers, "replicated", false),
-        (Resource::Broker(BrokerId(3)), "auto", true),
-        (Resource::Topic("t".into()), "replicated", false),
+fn recovery_follows_what_the_leader_has_said_and_not_the_controllers_settings() {
+    for (setting, proposals, unclean_elections) in [
+        ("fsync", &[true][..], 1),
+        ("fsync", &[true, false], 0),
+        ("replicated", &[], 0),
+        ("replicated", &[true], 1),
     ] {
-        set_durability(&mut cluster, resource.clone(), value);
-        assert_eq!(is_fsync(&cluster), expected, "{resource:?} {value}");
+        let mut cluster = Cluster::with_brokers(3).with_setting("klamm.durability", setting);
+        cluster.set_partition("1/1,2,3/1,2,3");
+        for skips_syncs in proposals {
+            cluster.propose(1, &[1, 2, 3], *skips_syncs).unwrap();
+        }
+        assert_eq!(recover_from_outage(&mut cluster), unclean_elections, "{setting} {proposals:?}");
+        assert!(state(&cluster).leader.is_some());
+    }
+}
+
+#[test]
+fn a_replica_outside_the_isr_is_distrusted_when_the_leader_stops_skipping_syncs() {
+    let mut cluster = Cluster::with_brokers(3);
+    cluster.set_partition("1/1,2,3/1,2,3");
+    cluster.propose(1, &[1, 2], true).unwrap();
+    cluster.propose(1, &[1, 2], false).unwrap();
+    assert_eq!(state(&cluster).disks.distrusted, [BrokerId(3)]);
+}
+
+#[test]
+fn an_outage_just_after_the_upgrade_is_unclean_only_if_the_topic_did_not_sync() {
+    for (setting, unclean_elections) in [("auto", 1), ("fsync", 0)] {
+        let mut cluster = Cluster::with_brokers(3).with_setting("klamm.durability", setting);
+        let level = Record::Feature { name: METADATA_VERSION.into(), level: 12 };
+        cluster.run(|_| Decision { records: vec![level], reply: () });
+        cluster.set_partition("1/1,2,3/1,2,3");
+        let update =
+            FeatureUpdate { name: METADATA_VERSION.into(), level: 13, is_downgrade: false };
+        cluster.run(|c| update_features(c.image, c.settings, &[update], false)).unwrap();
+        assert_eq!(recover_from_outage(&mut cluster), unclean_elections, "{setting}");
     }
 }
 
@@ -255,7 +251,9 @@ fn the_upgrade_is_not_finalized_while_a_partition_waits_for_recovery() {
     let finalize = |cluster: &Cluster| {
         let update =
             FeatureUpdate { name: METADATA_VERSION.into(), level: 13, is_downgrade: false };
-        update_features(&cluster.image, &[update], true).reply.map_err(|error| error.reason)
+        update_features(&cluster.image, &cluster.settings, &[update], true)
+            .reply
+            .map_err(|error| error.reason)
     };
     assert_eq!(finalize(&cluster), Ok(()));
     for id in 1..=3 {

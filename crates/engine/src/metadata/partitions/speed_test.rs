@@ -48,6 +48,7 @@ fn decision_times(topics: u32) -> [(&'static str, Duration); 4] {
     let count = cluster.image.partition_count();
     let request = cluster.image.topics().flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(index, partition)| AlterPartition {
+            skips_syncs: false,
             topic_id: topic.id,
             index,
             leader_epoch: partition.leader_epoch,

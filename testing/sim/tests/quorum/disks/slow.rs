@@ -61,7 +61,7 @@ fn a_follower_reports_its_sync_without_waiting_for_its_next_fetch() {
 }
 
 #[test]
-fn followers_sync_at_once_unless_all_brokers_default_to_replicated() {
+fn the_leaders_default_durability_applies_whatever_the_followers_have() {
     run(7102, async |cluster| {
         let via = cluster.wait_until_ready().await;
         let admin = Admin::new(cluster.clients());
@@ -84,6 +84,11 @@ fn followers_sync_at_once_unless_all_brokers_default_to_replicated() {
         cluster.simulation.sleep(Duration::from_secs(2)).await;
         let time = time_write(cluster, &producer).await;
         assert!(time < SYNC_TIME, "{time:?}");
+        let unset = [("klamm.durability".to_owned(), None)].into();
+        admin.alter_configs(&leader, &unset, false).await.expect("it is unset");
+        cluster.simulation.sleep(Duration::from_secs(5)).await;
+        let time = time_write(cluster, &producer).await;
+        assert!((SYNC_TIME..2 * SYNC_TIME).contains(&time), "{time:?}");
     });
 }
 

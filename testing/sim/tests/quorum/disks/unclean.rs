@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use client::admin::{CommittedOffset, OffsetSpec};
-use client::{Admin, Consumer, ConsumerOptions, GroupConsumer, GroupOptions};
+use client::{Admin, Consumer, ConsumerOptions, GroupConsumer, GroupOptions, Isolation};
 
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::tiers::bucket::{
@@ -87,6 +87,33 @@ fn after_a_power_loss_two_of_three_brokers_serve_an_fsync_topic() {
         sleep_secs(cluster, 10).await;
         produce(cluster, 20..30).await;
         assert_records(cluster, 0, 30).await;
+    });
+}
+
+#[test]
+fn offsets_are_lowered_although_a_topic_becomes_fsync_during_the_outage() {
+    let settings = [("min.insync.replicas", "2"), ("klamm.flush.interval.ms", "60000")];
+    run_with(6320, &settings, async |cluster| {
+        [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
+        let via = cluster.wait_until_ready().await;
+        create_on(cluster, via, TOPIC, &[FIRST, SECOND]).await;
+        let admin = Admin::new(cluster.clients());
+        alter(&admin, &[("klamm.durability", "replicated")]).await;
+        sleep_secs(cluster, 1).await;
+        produce(cluster, 0..40).await;
+        let offsets = [(partition(), CommittedOffset { offset: 40, ..Default::default() })].into();
+        admin.commit_offsets("readers", &offsets).await.unwrap();
+        [FIRST, SECOND].into_iter().for_each(|id| cluster.power_loss(id));
+        sleep_secs(cluster, 5).await;
+        alter(&admin, &[("klamm.durability", "fsync")]).await;
+        [FIRST, SECOND].into_iter().for_each(|id| cluster.start(id));
+        let via = cluster.wait_until_ready().await;
+        wait_for_isr(cluster, via, TOPIC, 2).await;
+        let partitions = [partition()].into();
+        let ends = admin.list_offsets(OffsetSpec::Latest, &partitions, Isolation::Uncommitted);
+        let end = ends.await.unwrap()[&partition()].offset;
+        assert!(end < 40, "the power loss has removed no record");
+        assert_eq!(admin.fetch_offsets("readers").await.unwrap()[&partition()].offset, end);
     });
 }
 
