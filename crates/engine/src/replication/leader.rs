@@ -90,6 +90,8 @@ pub struct LeaderState {
     is_sync_awaited: bool,
     /// As [`ReplicaDisks::skips_syncs`](crate::metadata::ReplicaDisks::skips_syncs).
     skips_syncs: bool,
+    /// Whether a proposal that clears `skips_syncs` may still be accepted.
+    has_promised_syncs: bool,
     followers: BTreeMap<BrokerId, FollowerProgress>,
     /// The replicas that would join the ISR under a proposal that may still be accepted.
     proposed: Vec<BrokerId>,
@@ -151,6 +153,7 @@ impl LeaderState {
             may_skip_slowest_sync: false,
             is_sync_awaited: false,
             skips_syncs: false,
+            has_promised_syncs: false,
             followers: BTreeMap::new(),
             proposed: Vec::new(),
             proposal_in_flight: false,
@@ -171,6 +174,7 @@ impl LeaderState {
         }
         self.partition_epoch = partition.partition_epoch;
         self.proposed.clear();
+        self.has_promised_syncs = false;
         self.proposal_in_flight = false;
         self.proposal_unresolved = false;
         self.apply_partition(partition);
@@ -299,6 +303,8 @@ impl LeaderState {
         }
         let followers = self.followers.iter().filter(|it| self.is_in_maximal_isr(it));
         let followers = followers.map(|(_, follower)| follower.stored());
+        // The topic may have returned to `replicated` since the promise.
+        let rule = if self.has_promised_syncs { CommitRule::SyncedByAll } else { rule };
         let replicated = rule.committed(log, followers, self.may_skip_slowest_sync);
         // Records of earlier leaders are committed only once the whole ISR has reached the start of
         // this epoch.
@@ -481,6 +487,7 @@ impl LeaderState {
         };
         let with_epochs = isr.iter().map(with_epoch).collect::<Option<Vec<_>>>()?;
         self.proposal_in_flight = true;
+        self.has_promised_syncs |= self.skips_syncs && !skips_syncs;
         self.proposed.extend(isr.into_iter().filter(|id| !self.isr.contains(id)));
         self.proposed.sort();
         self.proposed.dedup();
@@ -500,6 +507,7 @@ impl LeaderState {
         // An earlier proposal without a response may still be accepted.
         if !self.proposal_unresolved {
             self.proposed.clear();
+            self.has_promised_syncs = false;
         }
         for follower in self.followers.values_mut() {
             follower.is_joining = false;

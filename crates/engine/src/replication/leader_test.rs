@@ -562,6 +562,20 @@ fn skipping_syncs_ends_once_every_disk_has_the_committed_records() {
 }
 
 #[test]
+fn no_sync_is_skipped_while_the_end_of_skipping_may_still_be_accepted() {
+    let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
+    let mut partition = partition_state(8, &[1, 2, 3], &[]);
+    partition.disks.skips_syncs = true;
+    leader.state.on_partition_change(&partition);
+    assert_eq!(leader.watermark(), 100);
+    assert_eq!(leader.proposed_isr().as_deref(), Some("1:-1 2:2 3:3"));
+    leader.rule = CommitRule::Written;
+    assert_eq!(leader.watermark(), 100);
+    leader.state.on_proposal_response(false);
+    assert_eq!(leader.watermark(), 120);
+}
+
+#[test]
 fn an_awaited_sync_is_confirmed_once_the_slowest_disk_has_the_committed_records() {
     let mut leader = Leader::with_unsynced_records(&[1, 2, 3]);
     assert_eq!(leader.sync(1, 120).sync(2, 110).watermark(), 110);
