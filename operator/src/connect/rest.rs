@@ -127,10 +127,14 @@ impl Rest {
         self.send("PUT", &path, json!(config), PLUGIN_TIMEOUT).await
     }
 
-    /// Validates a class name alone, which runs no connector's code.
-    pub(crate) async fn probe_class(&self, prefix: &str) -> Result<Value, RestError> {
-        let body = json!({ "connector.class": format!("{prefix}Probe") });
-        self.send("PUT", "/connector-plugins/Probe/config/validate", body, READ_TIMEOUT).await
+    /// Whether the worker takes `tasks` for a number of tasks. The class gets no other setting, so it connects to nothing.
+    pub(crate) async fn accepts_tasks(&self, class: &str, tasks: &str) -> Result<bool, RestError> {
+        let path = format!("/connector-plugins/{}/config/validate", path_segment(class));
+        let body = json!({ "connector.class": class, "tasks.max": tasks });
+        let response: Value = self.send("PUT", &path, body, READ_TIMEOUT).await?;
+        let mut values =
+            response["configs"].as_array().into_iter().flatten().map(|it| &it["value"]);
+        Ok(values.any(|value| value["name"] == "tasks.max" && value["errors"] == json!([])))
     }
 
     pub(crate) async fn create(

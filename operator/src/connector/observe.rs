@@ -287,7 +287,10 @@ impl<'a> Context<'a> {
         if matches!(change.stage, Stage::New | Stage::Validated) {
             self.check_groups(group.as_deref(), existing, reset).await?;
             self.await_providers(&desired, running)?;
-            self.await_delivery(values).await?;
+            // The workers reject a class that they lack, whatever its values are.
+            if type_ != ConnectorType::Unknown {
+                self.await_delivery(values).await?;
+            }
         }
         Ok(Goal::Configured { config: desired, group, reset })
     }
@@ -339,7 +342,8 @@ impl<'a> Context<'a> {
     }
 
     async fn await_delivery(&mut self, values: &Values<'_>) -> Result<(), Problem> {
-        if values.is_delivered(&self.rest).await.map_err(step_failed)? {
+        let class = &self.connector.spec.class;
+        if values.is_delivered(&self.rest, class).await.map_err(step_failed)? {
             self.memory.undelivered_since = None;
             return Ok(());
         }

@@ -15,8 +15,8 @@ use crate::platform::PlatformError;
 use crate::security::SecurityPlatform;
 use crate::security::secret::{Data, OwnedSecret, Secret};
 
-/// The content of the file by which a worker shows that it has a set of values.
-const MARKER: &str = "KlammValuesDelivered";
+/// The content of the file by which a worker shows that it has a set of values. It is a valid number of tasks.
+const MARKER: &str = "1";
 /// Kubernetes limits a Secret to 1 MiB.
 const BYTES_MAX: usize = 900 << 10;
 
@@ -101,15 +101,13 @@ impl<'a> Values<'a> {
 
     /// Whether every ready worker can read the added values.
     ///
-    /// The API cannot list a worker's files. Validation resolves references, and names the class that it
-    /// did not find, so this asks for a class whose name is in the marker file.
-    pub(super) async fn is_delivered(&self, rest: &Rest) -> Result<bool, RestError> {
+    /// The API cannot list a worker's files, and shows no resolved value. So this validates a connector of `class` whose
+    /// number of tasks refers to the marker file. An unresolved reference is not a number.
+    pub(super) async fn is_delivered(&self, rest: &Rest, class: &str) -> Result<bool, RestError> {
         let Some(marker) = self.marker() else { return Ok(true) };
         for worker in rest.each_worker() {
-            match worker.probe_class(&self.placeholder(&marker)).await {
-                Err(RestError::Invalid(message) | RestError::Failed(message))
-                    if message.contains(MARKER) => {}
-                Ok(response) if response.to_string().contains(MARKER) => {}
+            match worker.accepts_tasks(class, &self.placeholder(&marker)).await {
+                Ok(true) => {}
                 Err(error @ (RestError::Unreachable(_) | RestError::Unauthorized)) => {
                     return Err(error);
                 }
