@@ -158,6 +158,7 @@ pub struct HistoryClient {
     /// A wrapper program and its arguments, placed before the client's command line.
     prefix: Vec<OsString>,
     has_bursts: bool,
+    is_patient: bool,
 }
 
 impl HistoryClient {
@@ -175,7 +176,8 @@ impl HistoryClient {
     /// If the build fails.
     pub fn new(brokers: String, topic: &str, partitions: i32) -> Result<Self> {
         let (program, topic) = (Self::build()?, topic.to_owned());
-        Ok(Self { program, brokers, topic, partitions, prefix: Vec::new(), has_bursts: false })
+        let (prefix, has_bursts, is_patient) = (Vec::new(), false, false);
+        Ok(Self { program, brokers, topic, partitions, prefix, has_bursts, is_patient })
     }
 
     /// Runs the client through the wrapper command `prefix`, for example to reach pods.
@@ -190,6 +192,13 @@ impl HistoryClient {
     #[must_use]
     pub fn with_bursts(mut self, has_bursts: bool) -> Self {
         self.has_bursts = has_bursts;
+        self
+    }
+
+    /// Makes clients wait two seconds for a response instead of 100 ms, for runs that do not time a failover.
+    #[must_use]
+    pub fn patient(mut self) -> Self {
+        self.is_patient = true;
         self
     }
 
@@ -273,6 +282,9 @@ impl HistoryClient {
         command.args([mode, &self.brokers, &self.topic]).args(extra_args);
         if self.has_bursts {
             command.env("BURSTS", "1");
+        }
+        if self.is_patient {
+            command.env("PATIENT", "1");
         }
         if !self.prefix.is_empty() {
             command = wrap_command(&self.prefix, &command);

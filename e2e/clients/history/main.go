@@ -33,6 +33,9 @@ const (
 	timeout  = time.Second
 	overhead = 100 * time.Millisecond
 	dial     = 20 * time.Millisecond
+	// Replaces overhead if PATIENT is set. On a busy machine, a broker takes longer than overhead to answer a connection's
+	// first request. Clients that reconnect each time then open connections faster than the broker accepts them.
+	patientOverhead = 2 * time.Second
 	// How old it lets become what it knows of leaders.
 	refresh = 250 * time.Millisecond
 	// How often records are handed to the client.
@@ -72,10 +75,14 @@ func say(said line) {
 func now() int64 { return time.Now().UnixMicro() }
 
 func connect(brokers string, options ...kgo.Opt) *kgo.Client {
+	requestOverhead := overhead
+	if os.Getenv("PATIENT") != "" {
+		requestOverhead = patientOverhead
+	}
 	return open(brokers, append(options,
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 		kgo.MetadataMaxAge(refresh),
-		kgo.RequestTimeoutOverhead(overhead),
+		kgo.RequestTimeoutOverhead(requestOverhead),
 		kgo.Dialer(reach))...)
 }
 

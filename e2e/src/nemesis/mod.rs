@@ -117,7 +117,7 @@ pub fn run(
     cluster.create_topic_with(TOPIC, PARTITIONS, topic_settings)?;
     cluster.wait_until_in_sync(TOPIC)?;
 
-    let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
+    let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, PARTITIONS)?.patient();
     let mut clients = Clients::start(history_client, Clients::RATE, plan.acks_all)?;
     let mut nemesis = Nemesis::new(plan.seed, &plan.faults, volumes);
     if let Some(store) = &store {

@@ -258,6 +258,7 @@ impl<'a> Run<'a> {
             }
         }
         let history_client = HistoryClient::new(cluster.bootstrap(), TOPIC, plan.partitions)?
+            .patient()
             .with_bursts(is_all_power);
         let rate = if is_all_power { ALL_POWER_RATE } else { Clients::RATE };
         let mut run = Self {
