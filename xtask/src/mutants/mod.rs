@@ -255,12 +255,31 @@ impl Worktree {
         self.target.join("checked/simulate").display().to_string()
     }
 
-    /// Builds the simulator from the commit with all the mutants.
-    fn build(&self, mutants: &[Mutant]) -> Result<()> {
+    /// Checks out the commit with all the mutants. Files that end up unchanged keep their
+    /// modification time, so that cargo does not rebuild them.
+    fn apply(&self, mutants: &[Mutant]) -> Result<()> {
+        let mut previous = BTreeMap::new();
+        for path in git(&self.tree, &["diff", "--name-only"])?.lines() {
+            let file = self.tree.join(path);
+            let modified = fs::metadata(&file)?.modified()?;
+            previous.insert(file.clone(), (fs::read_to_string(&file)?, modified));
+        }
         command(&self.tree, "git", &["reset", "--quiet", "--hard", &self.commit])?;
         for (path, text) in combine(&self.tree, mutants)? {
-            fs::write(self.tree.join(path), text)?;
+            let file = self.tree.join(path);
+            fs::write(&file, &text)?;
+            if let Some((previous_text, modified)) = previous.get(&file)
+                && *previous_text == text
+            {
+                fs::File::open(&file)?.set_modified(*modified)?;
+            }
         }
+        Ok(())
+    }
+
+    /// Builds the simulator from the commit with all the mutants.
+    fn build(&self, mutants: &[Mutant]) -> Result<()> {
+        self.apply(mutants)?;
         let target = self.target.to_str().context("the cache path is not UTF-8")?;
         let arguments =
             ["build", "--quiet", "--package", "sim", "--bin", "simulate", "--target-dir", target];
