@@ -146,8 +146,7 @@ async fn serve_connection(
             tokio::task::yield_now().await;
         }
     };
-    let options = http1::server::Options { head_bytes_max: HEAD_BYTES_MAX, sends_date: false };
-    http1::server::serve(stream, options, service, timed_out).await;
+    http1::server::serve(stream, HEAD_BYTES_MAX, service, timed_out).await;
 }
 
 async fn respond(

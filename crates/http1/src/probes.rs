@@ -13,13 +13,13 @@ use tokio::sync::Notify;
 use world::tasks::spawn_local;
 use world::{Clock, Listener};
 
-use crate::server::{self, IdleTimer, Options};
+use crate::server::{self, IdleTimer};
 
 /// The connection limit. A further connection replaces the one that has been idle longest.
 const CONNECTIONS_MAX: usize = 64;
 /// A connection is closed if it starts no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-const OPTIONS: Options = Options { head_bytes_max: 64 << 10, sends_date: true };
+const HEAD_BYTES_MAX: usize = 64 << 10;
 
 struct Connection {
     idle: IdleTimer,
@@ -67,7 +67,7 @@ where
                 connection.idle.restart(IDLE_TIMEOUT);
                 routes.call(request)
             });
-            server::serve(stream, OPTIONS, service, connection.ended()).await;
+            server::serve(stream, HEAD_BYTES_MAX, service, connection.ended()).await;
         });
     };
     world::net::accept(listener, &*clock, admit).await;

@@ -11,24 +11,22 @@ use hyper::service::HttpService;
 use hyper_util::rt::TokioIo;
 use world::{Clock, Stream};
 
-/// What differs between ports.
-#[derive(Clone, Copy)]
-pub struct Options {
-    /// The limit for a request's first line and headers.
-    pub head_bytes_max: usize,
-    /// Whether responses have a `Date` header. It comes from the system's clock, even in the simulator.
-    pub sends_date: bool,
-}
-
-/// Responds to requests until the connection ends, or until `until` completes.
-pub async fn serve<S>(stream: Box<dyn Stream>, options: Options, service: S, until: impl Future)
-where
+/// Responds to requests until the connection ends, or until `until` completes. `head_bytes_max` limits a request's
+/// first line and headers.
+pub async fn serve<S>(
+    stream: Box<dyn Stream>,
+    head_bytes_max: usize,
+    service: S,
+    until: impl Future,
+) where
     S: HttpService<Incoming>,
     S::ResBody: 'static,
     <S::ResBody as Body>::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let mut builder = http1::Builder::new();
-    builder.auto_date_header(options.sends_date).max_buf_size(options.head_bytes_max);
+    builder.max_buf_size(head_bytes_max);
+    // The date would come from the system's clock, even in the simulator.
+    builder.auto_date_header(false);
     // Timeouts come from `until`, which uses the world's clock.
     builder.header_read_timeout(None);
     // Otherwise each connection would copy its responses, outside any budget for them.

@@ -13,7 +13,7 @@ use broker_coordinators::registry::Registry;
 use config::{BrokerConfig, ConfigError};
 use error_report::RegistryErrorKind;
 use http_body_util::BodyExt;
-use http1::server::{IdleTimer, Options};
+use http1::server::IdleTimer;
 use hyper::body::{Body, Incoming};
 use hyper::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE,
@@ -33,7 +33,7 @@ const CONNECTIONS_MAX: usize = 4096;
 /// The memory limit for the request and response bodies of all connections. Further requests get
 /// status 503.
 const BODIES_BYTES_MAX: usize = 32 << 20;
-const OPTIONS: Options = Options { head_bytes_max: 16 << 10, sends_date: false };
+const HEAD_BYTES_MAX: usize = 16 << 10;
 /// A connection is closed if it completes no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -231,7 +231,7 @@ impl Connection {
             ))))
         });
         let revoked = authentication::revocation(node, session, &mut transport);
-        http1::server::serve(stream, OPTIONS, service, revoked).await;
+        http1::server::serve(stream, HEAD_BYTES_MAX, service, revoked).await;
         Ok(())
     }
 
