@@ -318,7 +318,6 @@ impl ModelTest {
         assert_eq!(self.fixture.dir.replay_report().damage, None);
         if may_lose_data {
             self.model.truncate(end);
-            self.model.start = self.fixture.log.state().start();
             self.model.end = end;
         }
         self.resume_sequence();
@@ -469,6 +468,16 @@ fn truncation_keeps_producer_state_of_retained_records() {
         append(&[(1, 1)]),
     ];
     run(0, ops);
+}
+
+/// A replica that is catching up fills several segments before it syncs any.
+#[test]
+fn power_loss_does_not_move_the_start_of_an_unsynced_log() {
+    for seed in 0..64 {
+        let mut ops = vec![append(&[(3, 400)]); 4];
+        ops.push(Op::PowerLoss);
+        run(seed, ops);
+    }
 }
 
 /// The segment is fully flushed before it is sealed, so its index is only partially on disk and was

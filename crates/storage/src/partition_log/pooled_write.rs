@@ -52,6 +52,10 @@ impl PartitionLog {
             (None, Some(active)) => (segments.open_active_later(), active.base, active.size),
             (None, None) => unreachable!("the first batch begins a segment"),
         };
+        if new_base.is_some() && self.may_lose_active_segment() {
+            let dir = segments.dir().clone();
+            open = Box::new(move || dir.sync_with_parent().and_then(|()| open()));
+        }
         let direct = match (previous, segments.active()) {
             (Some(previous), _) if is_direct && new_base.is_none() => Some(previous),
             (previous, active) => {

@@ -145,11 +145,22 @@ impl PartitionLog {
             self.epochs.on_dir_created();
         }
         self.drop_empty_segment(base)?;
+        if self.may_lose_active_segment() {
+            self.dir().sync_with_parent()?;
+        }
         self.segments.roll(base, now.wall_ms)?;
         if self.segments.len() > 1 {
             self.producers.take_snapshot(base, self.queue.undo_records());
         }
         Ok(())
+    }
+
+    /// Whether a power loss may remove the active segment's file, because none of its records is durable yet. Its name
+    /// must then be synced before the next segment is created. Otherwise only that one might remain, and the log would
+    /// seem to start there.
+    pub(super) fn may_lose_active_segment(&self) -> bool {
+        let durable = self.flush_progress.flushed_offset();
+        self.segments.active().is_some_and(|active| active.size > 0 && durable <= active.base)
     }
 
     /// Deletes the last segment if it is empty and its base offset is not `next_base`.

@@ -84,4 +84,10 @@ impl PartitionDir {
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.disk.sync_dir(&self.path)
     }
+
+    /// Syncs the directory's entries, and its own entry in the log directory. Performs blocking I/O.
+    pub(crate) fn sync_with_parent(&self) -> io::Result<()> {
+        self.sync()?;
+        self.disk.sync_dir(self.path.parent().expect("a partition is in a log directory"))
+    }
 }
