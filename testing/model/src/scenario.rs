@@ -264,6 +264,11 @@ pub const DEEP_SCENARIOS: &[Scenario] = &[
         3,
         Budget { reassignments: 1, lost_disks: 1, ..OUTAGE },
     ),
+    written(
+        "fsync, an outage, a move, a lost machine",
+        3,
+        Budget { reassignments: 1, lost_machines: 1, ..OUTAGE },
+    ),
     fsync(
         "two replicas, two records, two outages, a lost disk",
         2,

@@ -120,8 +120,9 @@ impl Partition {
 
     /// Whether a reassignment is in progress and its old replicas can be removed. All added
     /// replicas must be in sync. Enough of the remaining replicas must also be in sync and active
-    /// to commit, unless no ISR or ELR member is being removed. Otherwise a committed record could
-    /// end up on fewer disks than was guaranteed. See also [`ReplicaDisks::awaits_sync`].
+    /// to commit, unless no member of the ISR, the ELR or the last known ELR is being removed.
+    /// Otherwise a committed record could end up on fewer disks than was guaranteed.
+    /// See also [`ReplicaDisks::awaits_sync`].
     pub fn can_complete_reassignment(
         &self,
         min_insync_replicas: usize,
@@ -136,8 +137,8 @@ impl Partition {
         let retained_isr = || self.isr.iter().filter(is_retained);
         let active_isr_count = retained_isr().filter(|id| is_active(**id)).count();
         let required = min_insync_replicas.min(self.replicas.iter().filter(is_retained).count());
-        let keeps_all_complete_replicas =
-            self.isr.iter().chain(&self.elr).all(|id| is_retained(&id));
+        let mut members = self.isr.iter().chain(&self.elr).chain(&self.last_known_elr);
+        let keeps_all_complete_replicas = members.all(|id| is_retained(&id));
         all_added_in_sync
             && retained_isr().next().is_some()
             && (keeps_all_complete_replicas || active_isr_count >= required)

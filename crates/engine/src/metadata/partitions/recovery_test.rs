@@ -147,6 +147,23 @@ fn one_log_is_not_enough_after_a_power_loss_of_three_replicas() {
 }
 
 #[test]
+fn a_reassignment_keeps_the_replica_that_a_recovery_needs() {
+    let mut cluster = Cluster::with_brokers(3).with_setting("min.insync.replicas", "2");
+    cluster.set_partition("3/1,3,2/1,2,3//3/2");
+    // Broker 2 is the last to leave the ISR, and broker 3 never returns.
+    for id in [1, 2] {
+        cluster.run(|c| c.brokers().register_broker(registration(id, 2))).unwrap();
+    }
+    for id in [1, 2] {
+        cluster.heartbeat(id);
+    }
+    cluster.run(|c| c.brokers().fence_broker(BrokerId(3), 3, true)).unwrap();
+    let logs = [1, 2].map(|id| (id, log(&[(0, 0)], 100)));
+    assert_eq!(recover(&mut cluster, &logs, false), 0);
+    assert_eq!(state(&cluster).leader, Some(BrokerId(2)));
+}
+
+#[test]
 fn an_empty_disk_is_not_the_second_log() {
     let mut cluster = after_power_loss("fsync", &[1, 2, 3]);
     restart_with_other_disk(&mut cluster, 1, false);
