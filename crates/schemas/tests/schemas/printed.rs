@@ -69,3 +69,11 @@ fn normalization_sorts_enum_values_and_reserved_numbers() {
     registry.expect("POST /subjects/s", &sorted, 40403);
     registry.expect("POST /subjects/s?normalize=true", &sorted, 1);
 }
+
+#[test]
+fn a_byte_order_mark_does_not_count() {
+    let schemas = [("AVRO", record("")), ("PROTOBUF", proto("bool a = 1;")), ("JSON", "{}".into())];
+    for (format, text) in schemas {
+        check(format, str::to_owned, &format!("\u{feff}{text} == {text}"));
+    }
+}
