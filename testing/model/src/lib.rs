@@ -48,3 +48,7 @@ pub use mutant::Mutant;
 pub use scenario::{Budget, DEEP_SCENARIOS, Durability, SCENARIOS, Scenario};
 pub use search::{SearchStats, Violation, counterexample, search};
 pub use state::{Action, State};
+
+/// After one large search, glibc's allocator spends most of the next one on its fragmented free lists.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
