@@ -137,7 +137,7 @@ const DIVERGED_LEADER: &[Action] = &[
     Action::Heartbeat(0),
 ];
 
-/// The scenarios that every test run checks, which take a few seconds each.
+/// The scenarios that every test run checks, which take seconds each, and one takes minutes.
 pub const SCENARIOS: &[Scenario] = &[
     scenario("two records, a kill", 2, Budget { records: 2, kills: 1, ..NO_FAULTS }),
     scenario("two kills", 2, Budget { kills: 2, ..NO_FAULTS }),
@@ -146,7 +146,6 @@ pub const SCENARIOS: &[Scenario] = &[
     fsync("fsync, two power losses", 3, Budget { power_losses: 2, ..NO_FAULTS }),
     Scenario { in_sync: 2, ..fsync("fsync, an outage", 3, OUTAGE) },
     written("fsync, an outage, a lost machine", 3, Budget { lost_machines: 1, ..OUTAGE }),
-    written("fsync, an outage, a lost disk", 3, Budget { lost_disks: 1, ..OUTAGE }),
     written("fsync, an outage, a move", 3, Budget { reassignments: 1, ..OUTAGE }),
     Scenario {
         prefix: DIVERGED_LEADER,
@@ -242,6 +241,7 @@ pub const DEEP_SCENARIOS: &[Scenario] = &[
         Budget { records: 2, fencings: 1, elections: 1, kills: 1, ..NO_FAULTS },
     ),
     fsync("fsync, a power loss, a kill", 3, Budget { power_losses: 1, kills: 1, ..NO_FAULTS }),
+    written("fsync, an outage, a lost disk", 3, Budget { lost_disks: 1, ..OUTAGE }),
     fsync("fsync, two outages", 3, Budget { outages: 2, ..NO_FAULTS }),
     fsync(
         "fsync, a late record, an outage, a lost machine",

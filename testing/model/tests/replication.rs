@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{Mutant, Replication, SCENARIOS, counterexample, search};
+use model::{DEEP_SCENARIOS, Mutant, Replication, SCENARIOS, counterexample, search};
 use stateright::{Expectation, Model};
 
 fn property_names(expected: &Expectation) -> BTreeSet<&'static str> {
@@ -34,7 +34,8 @@ fn every_interleaving_is_safe_and_recovers() {
 #[test]
 fn every_mutant_violates_its_expected_property() {
     for (mutant, property, name) in Mutant::ALL {
-        let scenario = SCENARIOS.iter().find(|it| it.name == name).expect("the scenario exists");
+        let mut scenarios = SCENARIOS.iter().chain(DEEP_SCENARIOS);
+        let scenario = scenarios.find(|it| it.name == name).expect("the scenario exists");
         let history = counterexample(scenario, mutant, property);
         let history =
             history.unwrap_or_else(|| panic!("{mutant:?} was not detected by: {property}"));

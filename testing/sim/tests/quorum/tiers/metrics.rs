@@ -92,6 +92,8 @@ fn power_loss_of_all_brokers_counts_as_an_unclean_election() {
     run_with(364, &[HTTP, ("klamm.durability", "replicated")], async |cluster| {
         let via = cluster.wait_until_ready().await;
         create_on(cluster, via, TOPIC, &NODES).await;
+        // The leader syncs until the controller has recorded that it need not.
+        cluster.simulation.sleep(Duration::from_secs(1)).await;
         NODES.iter().for_each(|id| cluster.power_loss(*id));
         NODES.iter().for_each(|id| cluster.start(*id));
         let via = cluster.wait_until_ready().await;
